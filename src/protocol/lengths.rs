@@ -61,6 +61,15 @@ impl Lengths {
         &self.packed
     }
 
+    /// These lengths, and then those of `next`.
+    #[must_use]
+    pub fn followed_by(&self, next: &Self) -> Self {
+        Self {
+            packed: [&self.packed[..], &next.packed[..]].concat().into(),
+            count: self.count + next.count,
+        }
+    }
+
     /// How many messages there are.
     #[must_use]
     pub fn len(&self) -> usize {

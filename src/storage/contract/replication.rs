@@ -128,6 +128,11 @@ pub trait Caches {
     /// disk has no room.
     fn flush(&self) -> Result<bool, StorageError>;
 
+    /// As [`Self::flush`], but may keep the changes that would cost the most disk operations for their memory.
+    fn flush_partly(&self) -> Result<bool, StorageError> {
+        self.flush()
+    }
+
     /// A checkpoint in two steps, so that reads and batches need not wait for the disk. This step freezes what was applied
     /// so far, with this position of the log. The returned closure makes exactly that durable. Without disk space it fails
     /// with [`StorageError::Full`], and the checkpoint may still become durable later.

@@ -40,6 +40,19 @@ impl Row {
         (self.payload.len() + self.lengths.packed().len()) as u64
     }
 
+    /// A copy with the bytes of `next`, if that begins a message right after this row.
+    pub(crate) fn followed_by(&self, next: &Self) -> Option<Self> {
+        if next.start != self.end() || next.continues {
+            return None;
+        }
+        Some(Self {
+            start: self.start,
+            continues: self.continues,
+            lengths: self.lengths.followed_by(&next.lengths),
+            payload: [&self.payload[..], &next.payload[..]].concat().into(),
+        })
+    }
+
     /// Appends the part that is stored before the payload: flags (1), count (varint), count x length (varint).
     pub(crate) fn encode_head(&self, buffer: &mut Vec<u8>) {
         buffer.put_u8(if self.continues { CONTINUES } else { 0 });

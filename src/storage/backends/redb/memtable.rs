@@ -3,13 +3,15 @@
 //! The maps are persistent data structures. A view shares them with the memtable, so taking one is cheap, and it never
 //! changes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use weir_protocol::producer::ProducerState;
 use weir_protocol::{StreamName, Timestamp};
 
+use super::early_rows::{self, Candidate};
 use crate::types::record::StreamRecord;
 use crate::types::reference::{ForkKey, Reference};
 use crate::types::row::Row;
@@ -21,8 +23,12 @@ use crate::types::view::Mutations;
 const OVERHEAD_BYTES: u64 = 256;
 
 /// Shorter payloads are copied. They may be slices of a large message from another node, and would keep all of it in
-/// memory without being counted. For the same reason, no reader may share the buffer that a batch's copies are in.
+/// memory without being counted.
 const COPIED_BELOW_BYTES: usize = crate::rules::SHARED_FROM_BYTES;
+
+/// An append joins the stream's last row while that stays below this size. A row for each token would take several times the
+/// memory of its payload, and a larger one would cost too much to copy for each append.
+const JOINED_BELOW_BYTES: usize = 2048;
 
 /// The merged [`Mutations`] of many batches, with the same fields.
 #[derive(Clone, Default)]
@@ -55,30 +61,22 @@ impl Memtable {
     /// Adds a batch's changes.
     pub(super) fn merge(&mut self, mutations: Mutations) {
         for (name, record) in mutations.streams {
-            self.bytes += OVERHEAD_BYTES + name.as_str().len() as u64;
-            self.streams.insert(name, record);
+            let bytes = OVERHEAD_BYTES + name.as_str().len() as u64;
+            if self.streams.insert(name, record).is_none() {
+                self.bytes += bytes;
+            }
         }
-        let sizes = mutations
-            .rows
-            .iter()
-            .flat_map(|(_, rows)| rows)
-            .map(|row| row.payload.len());
-        let mut copies = BytesMut::with_capacity(sizes.filter(|bytes| *bytes < COPIED_BELOW_BYTES).sum());
         for (id, rows) in mutations.rows {
             let stream_rows = self.rows.entry(id).or_default();
-            for mut row in rows {
-                if row.payload.len() < COPIED_BELOW_BYTES {
-                    copies.extend_from_slice(&row.payload);
-                    row.payload = copies.split().freeze();
-                }
-                self.bytes += OVERHEAD_BYTES + row.memory_bytes();
+            for row in rows {
                 self.payload_bytes += row.payload.len() as u64;
-                stream_rows.insert(row.start, Arc::new(row));
+                self.bytes += add_row(stream_rows, row);
             }
         }
         for ((id, producer), state) in mutations.producers {
-            self.bytes += OVERHEAD_BYTES;
-            self.producers.entry(id).or_default().insert(producer, state);
+            if self.producers.entry(id).or_default().insert(producer, state).is_none() {
+                self.bytes += OVERHEAD_BYTES;
+            }
         }
         for (id, forks) in mutations.forks {
             let source_forks = self.forks.entry(id).or_default();
@@ -136,6 +134,28 @@ impl Memtable {
         }
     }
 
+    /// Removes the rows that are [worth writing](early_rows) ahead of the other changes, and returns them. `None` if that would free
+    /// too little.
+    pub(super) fn take_early_rows(&mut self) -> Option<Self> {
+        let records = self.streams.values().flatten();
+        let closed = BTreeSet::from_iter(records.filter(|record| record.closed).map(|record| record.id));
+        let candidates = self.rows.iter().map(|(id, rows)| Candidate {
+            id: *id,
+            bytes: rows.values().map(|row| OVERHEAD_BYTES + row.memory_bytes()).sum(),
+            is_closed: closed.contains(id),
+        });
+        let mut taken = Self::default();
+        for chosen in early_rows::choose(candidates.collect(), self.bytes)? {
+            let rows = self.rows.remove(&chosen.id).unwrap_or_default();
+            taken.bytes += chosen.bytes;
+            taken.payload_bytes += rows.values().map(|row| row.payload.len() as u64).sum::<u64>();
+            taken.rows.insert(chosen.id, rows);
+        }
+        self.bytes -= taken.bytes;
+        self.payload_bytes -= taken.payload_bytes;
+        Some(taken)
+    }
+
     /// Whether there is nothing to commit.
     pub(super) fn is_empty(&self) -> bool {
         self.bytes == 0 && !self.has_metadata()
@@ -151,7 +171,7 @@ impl Memtable {
         self.removed_forks
     }
 
-    /// Estimated memory, in bytes. Changes that were replaced count as well.
+    /// Estimated memory, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -160,4 +180,21 @@ impl Memtable {
     pub(super) fn payload_bytes(&self) -> u64 {
         self.payload_bytes
     }
+}
+
+/// Adds a row to those of its stream. Returns by how much their memory has grown.
+fn add_row(rows: &mut OrdMap<u64, Arc<Row>>, mut row: Row) -> u64 {
+    let bytes = row.memory_bytes();
+    if let Some((_, last)) = rows.get_max()
+        && last.payload.len() + row.payload.len() < JOINED_BELOW_BYTES
+        && let Some(joined) = last.followed_by(&row)
+    {
+        rows.insert(joined.start, Arc::new(joined));
+        return bytes;
+    }
+    if row.payload.len() < COPIED_BELOW_BYTES {
+        row.payload = Bytes::copy_from_slice(&row.payload);
+    }
+    rows.insert(row.start, Arc::new(row));
+    OVERHEAD_BYTES + bytes
 }

@@ -107,13 +107,12 @@ impl<R: View> View for MergedView<R> {
     }
 
     fn due(&self, range: (Timestamp, Timestamp), limit: usize) -> Result<Vec<(Timestamp, StreamName)>, StorageError> {
-        let mut due = self
-            .lower
-            .due(range, limit.saturating_add(self.memtable.deadlines.len()))?;
+        let changes = self.memtable.deadlines.iter().take_while(|((at, _), _)| *at <= range.1);
+        let changes = changes.filter(|((at, _), _)| *at >= range.0);
+        let (added, removed): (Vec<_>, Vec<_>) = changes.partition(|(_, is_present)| **is_present);
+        let mut due = self.lower.due(range, limit.saturating_add(removed.len()))?;
         due.retain(|entry| self.memtable.deadlines.get(entry) != Some(&false));
-        let memtable = self.memtable.deadlines.iter().take_while(|((at, _), _)| *at <= range.1);
-        let memtable = memtable.filter(|((at, _), is_present)| **is_present && *at >= range.0);
-        due.extend(memtable.map(|(entry, _)| entry.clone()));
+        due.extend(added.into_iter().take(limit).map(|(entry, _)| entry.clone()));
         due.sort();
         due.dedup();
         due.truncate(limit);

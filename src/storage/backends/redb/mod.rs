@@ -8,6 +8,7 @@
 //! | `replica` | the methods of [`Replication`] |
 //! | `store` | the memtables over the file; locks, flushes, checkpoints |
 //! | `memtable`, `merged_view` | applied changes that are not in the file yet, and reads through them |
+//! | `early_rows` | which rows leave a full memtable before the next checkpoint |
 //! | `commit` | writing a memtable as one transaction |
 //! | `tables`, `view` | the file's tables and values; reading them |
 //! | `maintain`, `compaction_candidates` | removing garbage, joining small rows |
@@ -31,6 +32,7 @@ mod chunk;
 mod commit;
 mod compaction_candidates;
 mod digest;
+mod early_rows;
 mod erase;
 mod export;
 mod files;

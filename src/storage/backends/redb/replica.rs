@@ -10,6 +10,7 @@ use weir_protocol::{Described, HeadError, Offset, ReadError, ReadFrom, ReadResul
 
 use super::commit::End;
 use super::export::RedbExport;
+use super::store::Extent;
 use super::{RedbStorage, patch, shrink};
 use crate::backends::Backend as _;
 use crate::contract::{Caches, Export, PendingCheckpoint, RemoteForks, Replication, Space, SplitViewer, Viewer};
@@ -164,7 +165,11 @@ impl Caches for RedbStorage {
     }
 
     fn flush(&self) -> Result<bool, StorageError> {
-        self.store.flush_in_background()
+        self.store.flush_in_background(Extent::All)
+    }
+
+    fn flush_partly(&self) -> Result<bool, StorageError> {
+        self.store.flush_in_background(Extent::EarlyRows)
     }
 
     fn try_checkpoint(&self, applied: Bytes) -> Result<PendingCheckpoint, StorageError> {

@@ -172,6 +172,14 @@ impl Layers {
     }
 }
 
+/// How much of the memtable a flush writes.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Extent {
+    All,
+    /// The [`super::early_rows`], or all if there are none.
+    EarlyRows,
+}
+
 /// A memtable that is being written to the file.
 #[derive(Clone)]
 struct ImmutableMemtable {
@@ -460,11 +468,11 @@ impl Store {
     }
 
     /// See [`crate::contract::Caches::flush`].
-    pub(super) fn flush_in_background(&self) -> Result<bool, StorageError> {
+    pub(super) fn flush_in_background(&self, extent: Extent) -> Result<bool, StorageError> {
         if self.file.try_read().is_err() || !self.space()?.has_room(self.unsynced_bytes()) {
             return Ok(false);
         }
-        self.write(|_| self.freeze(End::Lazy))?;
+        self.write(|_| self.freeze_extent(extent, End::Lazy))?;
         self.latch(|| self.write_immutable())?;
         Ok(true)
     }
@@ -500,11 +508,19 @@ impl Store {
     /// Makes the active memtable immutable, to be written with this `end`. Needs the writer lock. Batches wait meanwhile, so it
     /// waits for the file only if the previous immutable memtable has not been written yet.
     pub(super) fn freeze(&self, end: End) -> Result<(), StorageError> {
+        self.freeze_extent(Extent::All, end)
+    }
+
+    fn freeze_extent(&self, extent: Extent, end: End) -> Result<(), StorageError> {
         if self.layers().immutable.is_some() {
             self.write_immutable()?;
         }
         let mut layers = self.layers();
-        let memtable = std::mem::take(&mut layers.active);
+        let early_rows = match extent {
+            Extent::All => None,
+            Extent::EarlyRows => Arc::make_mut(&mut layers.active).take_early_rows(),
+        };
+        let memtable = early_rows.map_or_else(|| std::mem::take(&mut layers.active), Arc::new);
         if end != End::Lazy || !memtable.is_empty() {
             layers.immutable = Some(ImmutableMemtable { memtable, end });
         }

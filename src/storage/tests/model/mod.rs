@@ -268,7 +268,13 @@ impl Run {
                 self.pending.push(pending.unwrap());
                 self.applied = Some(applied);
             }
-            Step::EndCheckpoints => self.end_checkpoints(),
+            // A step of its own would change the sequences whose outcomes are recorded for the releases.
+            Step::EndCheckpoints => {
+                self.end_checkpoints();
+                if let Some(replica) = self.store.contract().replica() {
+                    replica.flush_partly().unwrap();
+                }
+            }
             Step::Export => drop(self.store.storage().replica().map(|replica| replica.export().unwrap())),
             Step::Upgrade => {
                 self.rules = RulesVersion::NEWEST;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 
+use bytes::Bytes;
 use tempfile::TempDir;
 use weir_protocol::StreamName;
 
@@ -78,4 +79,35 @@ fn small_batch_flushes_only_after_may_block() {
     assert!(!quiet.may_block() && quiet.replica().unwrap().memtable_bytes() > 0);
     append_bytes(&busy, 100);
     assert_eq!(busy.replica().unwrap().memtable_bytes(), 0);
+}
+
+#[test]
+fn small_appends_take_about_the_memory_of_their_payload() {
+    let budget = MemtableBudget::new(4 * MIB, || ());
+    let (store, _dir) = sharing(&budget);
+    for _ in 0..1000 {
+        append_bytes(&store, 100);
+    }
+    assert!(
+        (100_000..120_000).contains(&budget.used_bytes()),
+        "{}",
+        budget.used_bytes()
+    );
+}
+
+#[test]
+fn partial_flush_keeps_the_record_and_is_not_durable() {
+    let budget = MemtableBudget::new(4 * MIB, || ());
+    let (store, dir) = sharing(&budget);
+    store.checkpoint().unwrap();
+    append(&store);
+    assert_eq!(crate::contract::Caches::flush_partly(&store), Ok(true));
+    assert!((1..1000).contains(&budget.used_bytes()), "{}", budget.used_bytes());
+    assert_eq!(tail(&store), MIB);
+    store.maintain().unwrap();
+    drop(store);
+    let store = open(&dir);
+    let export = store.replica().unwrap().export().unwrap();
+    let (whole_store, _) = export.piece(&Bytes::new(), usize::MAX).unwrap();
+    assert!(whole_store.len() < 1000);
 }
