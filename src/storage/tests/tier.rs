@@ -478,6 +478,17 @@ pub(crate) fn with_text(texts: &[(&str, &str)]) -> Tiered {
     tiered
 }
 
+/// A recovery has replaced the store since the scan.
+#[test]
+fn candidate_beyond_the_tail_is_no_damage() {
+    let mut tiered = with_text(&[("a", "short")]);
+    let mut stream = tiered.candidates(Duration::ZERO).remove(0);
+    stream.until += 100;
+    let mut pack = tiered.new_pack();
+    tiered.store.replica().pack(&mut pack, &mut stream).unwrap();
+    assert_eq!((stream.due_bytes, tiered.store.storage().damage()), (0, None));
+}
+
 #[test]
 fn earlier_rules_have_no_tier() {
     let outcomes = Store::new(Kind::Redb).apply(vec![Op::Tier(Box::default())]).outcomes;

@@ -238,6 +238,8 @@ impl StreamRecord {
 
     /// The part of [`Self::local`] before a position.
     pub(crate) fn local_before(&self, until: u64) -> Vec<Range<u64>> {
+        // After a recovery, a position from an earlier scan may lie beyond the tail.
+        let until = until.min(self.tail.position());
         ranges::without(self.base.position()..until, &self.history.holes())
     }
 
