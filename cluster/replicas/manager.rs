@@ -24,6 +24,7 @@ use weir_protocol::invariant::Violation;
 use weir_storage::contract::Storage;
 use weir_storage::{Damage, FileOptions, FileStorage, MemoryStorage, MemtableBudget, StorageError, StoreFiles};
 
+use super::child::built_file;
 use super::first_election::first_election;
 use super::inclusion::{Inclusion, inclusion};
 use super::recovered::{KeptReplicas, awaits_parent, follow_recovery};
@@ -387,14 +388,31 @@ impl ReplicaManager {
         self.options.cache_bytes / usize::from(weir_meta::limits::SLOTS) * state.slots_of(GroupId(group)).len()
     }
 
+    /// Whether the group is a split's child whose parent has another history on this node. A child that was built from it would
+    /// differ from the other replicas, and no log would show that.
+    fn has_diverged_parent(&self, group: u64, state: &MetaState) -> bool {
+        let split = state.splits().current.as_ref().filter(|split| split.child.0 == group);
+        let parent = split.and_then(|split| self.group(split.parent.0));
+        let issue = parent.and_then(|parent| parent.host.health_issue());
+        matches!(issue, Some((_, HealthIssue::Diverged(_))))
+    }
+
     async fn host(&self, group: &Arc<Group>, replica: u64, state: &MetaState) -> Result<(), HostError> {
         let dir = self.replica_dir(group.id(), replica);
         let share = self.cache_share(state, group.id());
         let options = self.options.clone();
         let path = dir.clone();
         let watchers = Arc::clone(group.host.watchers());
+        let is_built_wrong = self.has_diverged_parent(group.id(), state);
+        let open = move || {
+            if is_built_wrong {
+                // The replica starts empty then, and gets a copy.
+                let _ = options.files.remove(&built_file(&path));
+            }
+            open_machine(&options, &path, share, watchers)
+        };
         // Opening a store after a crash may take long. It must not occupy a thread of the pool that serves reads.
-        let spawned = on_its_own_thread("weir-open", move || open_machine(&options, &path, share, watchers));
+        let spawned = on_its_own_thread("weir-open", open);
         let opening_store = spawned.map_err(|source| HostError::Directory {
             path: dir.clone(),
             source,

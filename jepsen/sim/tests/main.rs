@@ -296,6 +296,8 @@ fn regression_seeds_pass() {
     must_hold(&["run", "17", "--large=lost-disk"]);
     // All nodes were unready while they opened the child of a split.
     must_hold(&["run", "37", "--large=lost-disk"]);
+    // A node adopted the child that it had built from a parent with another history.
+    must_hold(&["run", "47", "--disaster=any", "--splits", "--tier"]);
 }
 
 /// From this seed on, the clock of one node is wrong.
