@@ -62,7 +62,11 @@ impl Attempt<'_> {
     /// Replaces the store, and tries each source that could send it. The result keeps the log that the replica needs next.
     pub(crate) async fn run(&self) -> Result<Holds, CopyError> {
         // A crash may have left a copy behind, which would count as used space.
-        self.remove_copy().await;
+        let had_copy = self.remove_copy().await;
+        let local = self.group.host.local();
+        if had_copy || local.is_some_and(|local| local.machine.take_interrupted_copy()) {
+            self.progress.start_over("this node has restarted".to_owned());
+        }
         let mut failed = BTreeSet::new();
         let mut last_error = None;
         loop {
@@ -94,6 +98,10 @@ impl Attempt<'_> {
         }
         let Err(error) = self.copy(holds, &planned, history).await else {
             return Ok(());
+        };
+        let error = match error {
+            CopyError::Storage(StorageError::Full) => self.explain_refusal(&planned),
+            error => error,
         };
         self.remove_copy().await;
         if !matches!(error, CopyError::NotNeeded) {
@@ -157,7 +165,7 @@ impl Attempt<'_> {
             blocking(move || old.files.remove(&old.path)).await??;
         }
         let fetch = async {
-            self.download(holds.session, planned).await?;
+            self.download(holds.session, planned, history).await?;
             self.read_back().await
         };
         let applied = tokio::select! {
@@ -171,7 +179,7 @@ impl Attempt<'_> {
         self.copier.install(self.group, self.replica, &store).await
     }
 
-    async fn download(&self, session: u64, planned: &Planned) -> Result<(), CopyError> {
+    async fn download(&self, session: u64, planned: &Planned, history: u64) -> Result<(), CopyError> {
         self.progress.step("copying");
         self.progress.set(0, planned.store_bytes);
         let copy = self.copy_file();
@@ -182,6 +190,7 @@ impl Attempt<'_> {
         let began = Instant::now();
         let mut written_bytes = 0;
         while let Some(chunk) = self.next_chunk(&mut download, &planned.source, began).await? {
+            self.check_history(history)?;
             self.check_room(planned, written_bytes)?;
             let disk = Arc::clone(&self.group.context().disk);
             let path = path.clone();
@@ -267,6 +276,18 @@ impl Attempt<'_> {
         }
     }
 
+    /// The error for a copy that the disk has refused. If the file system still reports space, it has a quota.
+    fn explain_refusal(&self, planned: &Planned) -> CopyError {
+        let claims = &self.copier.claims;
+        let written_bytes = claims.written_bytes(self.group.id());
+        if let Err(error) = self.check_room(planned, written_bytes) {
+            return error;
+        }
+        claims.note_quota();
+        let missing_bytes = copy_bytes(planned.store_bytes).saturating_sub(written_bytes);
+        CopyError::NoRoom { missing_bytes }
+    }
+
     /// Checks that the replica can continue from a copy at this index, which was begun in this history of the cluster.
     fn check_fits(&self, applied: u64, history: u64) -> Result<(), CopyError> {
         self.check_history(history)?;
@@ -289,9 +310,10 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    async fn remove_copy(&self) {
+    /// Returns whether there was one.
+    async fn remove_copy(&self) -> bool {
         let copy = self.copy_file();
-        let _ = blocking(move || copy.files.remove(&copy.path)).await;
+        blocking(move || copy.files.remove(&copy.path)).await.flatten().is_ok()
     }
 
     fn is_voter(&self) -> bool {

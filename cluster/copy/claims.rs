@@ -1,9 +1,14 @@
 //! The copies that a node is receiving, and the space that they still need.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// How long a node goes by a quota that a copy has met. Only another copy can find out whether it was raised.
+const QUOTA_MEMORY: Duration = Duration::from_secs(120);
 
 /// The copies in progress.
 #[derive(Default)]
@@ -11,6 +16,8 @@ pub(crate) struct Claims {
     by_group: Mutex<BTreeMap<u64, Claimed>>,
     /// The groups whose last attempt did not fit.
     without_room: Mutex<BTreeSet<u64>>,
+    /// When a disk that reported free space last refused a copy, and how much the copies had written.
+    quota: Mutex<Option<(Instant, u64)>>,
     /// Notified when a copy ends, so that the next one can begin.
     pub(crate) ended: Notify,
 }
@@ -50,6 +57,18 @@ impl Claims {
         let by_group = self.by_group.lock();
         let left = |claimed: &Claimed| claimed.total_bytes.saturating_sub(claimed.written_bytes);
         by_group.values().map(left).sum()
+    }
+
+    /// Notes that the disk takes no more than the copies have written.
+    pub(super) fn note_quota(&self) {
+        let written_bytes = self.by_group.lock().values().map(|claimed| claimed.written_bytes).sum();
+        *self.quota.lock() = Some((Instant::now(), written_bytes));
+    }
+
+    /// The most that copies can write, if they have met a quota lately.
+    pub(super) fn quota_bytes(&self) -> Option<u64> {
+        let (met_at, bytes) = (*self.quota.lock())?;
+        (met_at.elapsed() < QUOTA_MEMORY).then_some(bytes)
     }
 
     pub(super) fn has_source(&self, node: u64) -> bool {

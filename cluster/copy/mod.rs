@@ -117,7 +117,10 @@ impl Copier {
 
     /// `None` if the file system does not report its size.
     fn room(&self) -> Option<Room> {
-        let room = self.manager.context().disk.room();
+        let room = self.manager.context().disk.room().map(|room| Room {
+            free_bytes: room.free_bytes.min(self.claims.quota_bytes().unwrap_or(u64::MAX)),
+            ..room
+        });
         weir_mutant::instead(Mutant::CopyWithoutRoom, room, || None)
     }
 

@@ -2,8 +2,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -12,6 +12,7 @@ use weir_cluster::meta::internal::Command;
 use weir_cluster::{AdminError, Node, NodeSetup, RepairOptions};
 use weir_journal::{Capacity, Disk, DiskFile, RealDisk};
 use weir_protocol::Consistency;
+use weir_storage::{RealFiles, SparseFile, StoreFiles};
 use weir_test_kit::raft_log::purges_entry;
 use weir_test_kit::wait::eventually_async;
 
@@ -85,19 +86,62 @@ fn copy_path(dir: &Path) -> Option<PathBuf> {
     Some(replica.path().join("streams.rebuild"))
 }
 
+/// The files of all nodes. Once the quota is set, the first node that begins a copy cannot write any.
+#[derive(Debug, Default)]
+struct Quota {
+    is_set: AtomicBool,
+    groups_dir: OnceLock<PathBuf>,
+}
+
+impl StoreFiles for Quota {
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        RealFiles.exists(path)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Box<dyn redb::StorageBackend>> {
+        let is_limited = self.is_set.load(Ordering::Relaxed) && path.ends_with("streams.rebuild");
+        if is_limited && path.starts_with(self.groups_dir.get_or_init(|| path.ancestors().nth(2).unwrap().into())) {
+            return Err(io::ErrorKind::QuotaExceeded.into());
+        }
+        RealFiles.open(path)
+    }
+
+    fn open_sparse(&self, path: &Path) -> io::Result<Option<Box<dyn SparseFile>>> {
+        RealFiles.open_sparse(path)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        RealFiles.remove(path)
+    }
+
+    fn sync(&self, path: &Path) -> io::Result<()> {
+        RealFiles.sync(path)
+    }
+
+    fn replace(&self, from: &Path, to: &Path) -> io::Result<()> {
+        RealFiles.replace(from, to)
+    }
+
+    fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
+        RealFiles.free_bytes(dir)
+    }
+}
+
 /// One group with a short log, on nodes that keep more for an absent member.
 struct Cluster {
     places: Vec<Place>,
     addresses: Vec<String>,
     volumes: Vec<Arc<Volume>>,
+    quota: Arc<Quota>,
 }
 
-async fn open(place: &mut Place, addresses: &[String], volume: &Arc<Volume>) -> Node {
+async fn open(place: &mut Place, addresses: &[String], volume: &Arc<Volume>, quota: &Arc<Quota>) -> Node {
     let options = place.options(|options| {
         options.nodes = addresses.to_vec();
         options.groups = 1;
         options.keep_log_bytes = 64 * 1024;
         options.platform.disk = Arc::clone(volume) as Arc<dyn Disk>;
+        options.platform.files = Arc::clone(quota) as Arc<dyn StoreFiles>;
     });
     let setup = NodeSetup::from(options.await).with_log_for_absent_members(true);
     Node::open(setup).await.unwrap()
@@ -110,8 +154,9 @@ impl Cluster {
         let alarms = Alarms::of_this_test();
         alarms.record_raft_lines();
         let volumes = Vec::from_iter((0..count).map(|_| Arc::new(Volume(AtomicU64::new(50 << 30)))));
+        let quota = Arc::default();
         let opened = places.iter_mut().zip(&volumes);
-        let nodes = join_all(opened.map(|(place, volume)| open(place, &addresses, volume))).await;
+        let nodes = join_all(opened.map(|(place, volume)| open(place, &addresses, volume, &quota))).await;
         until_settled(&nodes[0]).await;
         nodes[0].streams().create(&name("old"), create_text()).await.unwrap();
         for _ in 0..16 {
@@ -129,12 +174,19 @@ impl Cluster {
             places,
             addresses,
             volumes,
+            quota,
         };
         (cluster, nodes)
     }
 
     async fn reopen(&mut self, number: usize) -> Node {
-        open(&mut self.places[number], &self.addresses, &self.volumes[number]).await
+        open(
+            &mut self.places[number],
+            &self.addresses,
+            &self.volumes[number],
+            &self.quota,
+        )
+        .await
     }
 }
 
@@ -231,6 +283,20 @@ async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
     .await;
     assert_eq!(admin.repair_report().groups_without_room, 0);
     assert_eq!(Alarms::of_this_test().copies(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_that_meets_a_quota_goes_to_another_node() {
+    let (cluster, mut nodes) = Cluster::start(5).await;
+    let admin = nodes[0].admin();
+    let dead = (1..5).rfind(|node| admin.nodes()[*node].replicas > 0).unwrap();
+    cluster.quota.is_set.store(true, Ordering::Relaxed);
+    nodes.remove(dead).close().await.unwrap();
+    let mut options = RepairOptions::default();
+    options.replace_after = Duration::from_secs(3);
+    nodes.iter().for_each(|node| node.configure_repairs(options));
+    eventually_async("the replica has moved", || async { admin.nodes()[dead].replicas == 0 }).await;
+    assert!(cluster.quota.groups_dir.get().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use weir_storage::StoreFiles;
@@ -32,6 +33,8 @@ pub(super) struct Staging {
     store: PathBuf,
     files: Arc<dyn StoreFiles>,
     used: Mutex<BTreeSet<u32>>,
+    /// Whether an earlier process has left an unfinished copy, which is not reported yet.
+    had_copy: AtomicBool,
 }
 
 /// One staging file. Dropping it deletes the file, unless it was moved away.
@@ -49,6 +52,7 @@ impl Staging {
             store: store.to_owned(),
             files: Arc::clone(files),
             used: Mutex::default(),
+            had_copy: AtomicBool::new(files.exists(&rebuild_file(store))?),
         };
         // The last path is what earlier versions used.
         let leftovers = (0..MAX_FILES).map(|number| staging.path(number));
@@ -56,6 +60,11 @@ impl Staging {
             remove_if_exists(&**files, &path)?;
         }
         Ok(Arc::new(staging))
+    }
+
+    /// Returns true once, if opening has deleted an unfinished copy.
+    pub(super) fn take_interrupted_copy(&self) -> bool {
+        self.had_copy.swap(false, Ordering::Relaxed)
     }
 
     fn path(&self, number: u32) -> PathBuf {

@@ -192,6 +192,13 @@ impl StreamsState {
         }
     }
 
+    /// See [`Staging::take_interrupted_copy`].
+    pub(crate) fn take_interrupted_copy(&self) -> bool {
+        self.staging
+            .as_ref()
+            .is_some_and(|staging| staging.take_interrupted_copy())
+    }
+
     /// Calls a method of the current store that does not block. Returns the default if the backend has no [`Replication`].
     pub(crate) fn with_replica_store<T: Default>(&self, call: impl FnOnce(&dyn Replication) -> T) -> T {
         self.store().replica().map(call).unwrap_or_default()
