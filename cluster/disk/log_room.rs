@@ -23,8 +23,10 @@ impl LogLimits {
         if spare_bytes == 0 || index_bytes >= self.index_bytes || journal_bytes >= MAX_JOURNAL_BYTES {
             return LogRoom::None;
         }
-        // A member may never return, so it gets at most half of the space that the stores could still use.
-        if journal_bytes > spare_bytes {
+        // A member may never return, so it gets at most half of the space that the stores could still use. It also gives way
+        // before the other limits are reached, as those end the holds of copies.
+        let is_near_limit = index_bytes >= self.index_bytes / 4 * 3 || journal_bytes >= MAX_JOURNAL_BYTES / 4 * 3;
+        if journal_bytes > spare_bytes || is_near_limit {
             return LogRoom::ForCopies;
         }
         self.most
@@ -50,13 +52,15 @@ mod tests {
             })
         };
         for (journal_mib, index_bytes, disk, expected) in [
-            (1000, 999, disk(1448), LogRoom::ForMembers),
-            (1000, 999, None, LogRoom::ForMembers),
-            (1001, 999, disk(1448), LogRoom::ForCopies),
-            (1000, 999, disk(449), LogRoom::ForCopies),
-            (1000, 999, disk(448), LogRoom::None),
+            (1000, 749, disk(1448), LogRoom::ForMembers),
+            (1000, 749, None, LogRoom::ForMembers),
+            (1001, 749, disk(1448), LogRoom::ForCopies),
+            (1000, 749, disk(449), LogRoom::ForCopies),
+            (1000, 749, disk(448), LogRoom::None),
+            (1000, 750, disk(1448), LogRoom::ForCopies),
+            (12 << 10, 749, None, LogRoom::ForCopies),
             (1000, 1000, disk(1448), LogRoom::None),
-            (16 << 10, 999, None, LogRoom::None),
+            (16 << 10, 749, None, LogRoom::None),
         ] {
             assert_eq!(limits.room(journal_mib << 20, index_bytes, disk), expected);
         }

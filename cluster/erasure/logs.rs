@@ -17,8 +17,9 @@ use crate::replicas::calls::group_status;
 /// How long a log stays for a member that lacks it, and would need a snapshot. A short deadline allows less.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The same for a copy in progress, which would start over.
-const COPY_TIMEOUT: Duration = Duration::from_secs(600);
+/// The same for a copy in progress, which would start over. If this were shorter than a copy, regular erasures would keep it
+/// from ever ending.
+const COPY_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 
 /// How long the journal takes to delete its own segments, on a busy disk.
 const JOURNAL_TIME: Duration = Duration::from_secs(10);

@@ -80,7 +80,7 @@ impl Host {
         let usage = local.machine.with_replica_store(|store| store.disk_usage());
         local.replica.checkpointer.set_allowance(Allowance {
             room: self.context.disk.log_room(),
-            store_bytes: usage.map(|usage| usage.live_bytes),
+            store_bytes: usage.map(|_| self.store_bytes()),
         });
     }
 
