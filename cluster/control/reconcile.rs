@@ -294,6 +294,11 @@ impl Reconciler {
         // A dead node has the fewest replicas, and this node may not have observed it for long enough to count it as dead.
         let reachability = self.peers.reachability();
         commands.retain(|command| !command.to.is_some_and(|to| reachability.is_silent(to.0)));
+        // A node that has just joined reports its room only once it has started.
+        if Feature::PulledCopies.is_in(self.versions.running()) {
+            let reports = self.space_reports();
+            commands.retain(|command| command.to.is_none_or(|to| reports.contains_key(&to)));
+        }
         commands
     }
 }
