@@ -92,6 +92,8 @@ pub struct Health {
     pub tier_warnings: Vec<String>,
     /// Work that waits for other work on the same group.
     pub waits: Vec<LeaseWait>,
+    /// The groups that need a replica for which no node has room.
+    pub groups_without_room: Vec<u64>,
     /// The progress of long work, by kind.
     pub work: Vec<WorkSummary>,
     /// The settings that should be the same on all nodes and are not, each with its values.
@@ -142,7 +144,8 @@ impl Admin {
                 "node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any"
             ));
         }
-        warnings.extend(self.room_warning());
+        let groups_without_room = self.groups_without_room();
+        warnings.extend(self.room_warning(&groups_without_room));
         let work = self.work();
         warnings.extend(work.iter().flat_map(WorkSummary::warnings));
         warnings.extend(zone_warnings(&state));
@@ -167,6 +170,7 @@ impl Admin {
             warnings,
             tier_warnings,
             waits,
+            groups_without_room: groups_without_room.iter().map(|group| group.0).collect(),
             work,
             differing_settings,
             requires_auth: self.requires_auth(),

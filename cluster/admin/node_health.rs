@@ -108,12 +108,13 @@ impl Admin {
         (nodes, warnings)
     }
 
-    /// Whether a node is sick, full or stopping. All groups may be served then, but they would not survive another node's restart.
+    /// Whether a node is sick, full, catching up or stopping. All groups may be served then, but they would not survive another node's restart.
     pub(super) fn has_broken_node(&self) -> bool {
         self.reports().into_iter().any(|(node, (_, report))| {
             let has = |cause: Cause| report.cause.as_deref() == Some(cause.name());
             let is_failing = Cause::SICKNESSES.into_iter().any(has) || has(Cause::StorageHung) || has(Cause::Stopping);
             is_failing
+                || has(Cause::CatchingUp)
                 || report.refuses_entries
                 || hung_sync(&report).is_some()
                 || NodeHealth::new(node, report).is_out_of_contact()

@@ -47,9 +47,8 @@ impl Admin {
         groups_without_room(&state, &self.reconciler.space(&state))
     }
 
-    pub(super) fn room_warning(&self) -> Option<String> {
-        let groups = self.groups_without_room();
-        let needs = describe_needs(&groups, &self.reconciler.space(&self.state()))?;
+    pub(super) fn room_warning(&self, groups: &[GroupId]) -> Option<String> {
+        let needs = describe_needs(groups, &self.reconciler.space(&self.state()))?;
         Some(format!("replicas wait for room: {needs}"))
     }
 

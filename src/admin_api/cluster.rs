@@ -25,6 +25,9 @@ pub struct Status {
     pub meta_leader: Option<u64>,
     pub groups: usize,
     pub groups_without_leader: Vec<u64>,
+    /// The groups that need a replica for which no node has room.
+    #[serde(default)]
+    pub groups_without_room: Vec<u64>,
     pub silent_nodes: Vec<u64>,
     #[serde(default)]
     pub unfit_leaders: Vec<u64>,

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::Value;
-use weir_admin_api::cluster::SetAuth;
+use weir_admin_api::cluster::{SetAuth, Status};
 use weir_admin_api::groups::{Group, MoveReplica, Transfer};
 use weir_admin_api::nodes::{Node, Replace};
 use weir_admin_api::{NoArguments, routes};
@@ -13,7 +13,7 @@ use weir_server::exit::Exit;
 use crate::client::{ApiClient, ClientError, print_stderr, report};
 
 use super::api;
-use super::show::newest_versions;
+use super::show::{lack_of_room, newest_versions};
 use super::wait;
 
 /// Transfer a group's leadership to another node.
@@ -194,7 +194,7 @@ pub(super) async fn move_replica(client: &ApiClient, args: &MoveArgs, json: bool
     .await?;
     if !is_member {
         return Err(ClientError::Unhealthy(format!(
-            "the move of group {group} was aborted, because node {to} lacks room or is leaving the cluster"
+            "the move of group {group} was aborted, because node {to} lacks room, is lost or is leaving the cluster"
         )));
     }
     report(
@@ -247,9 +247,12 @@ async fn report_leaving(
         );
         return report(json, response, &text);
     }
-    let poll = async || api::nodes(client).await;
-    let missing = |(_, nodes): &(Value, Vec<Node>)| match nodes.iter().find(|info| info.id == node) {
-        Some(info) => removal_blockers(info),
+    let poll = async || api::get(client, routes::GetCluster).await;
+    let missing = |(_, status): &(Value, Status)| match status.nodes.iter().find(|info| info.id == node) {
+        Some(info) => removal_blockers(info).map(|blockers| match lack_of_room(status) {
+            Some(lack) => format!("{blockers}; {lack}"),
+            None => blockers,
+        }),
         None => Some(format!("node {node} is not known")),
     };
     wait::until(client, poll, missing).await?;

@@ -165,8 +165,17 @@ fn pending(status: &Status, wanted: usize) -> Option<String> {
     Some(text)
 }
 
+pub(super) fn lack_of_room(status: &Status) -> Option<String> {
+    let groups = &status.groups_without_room;
+    (!groups.is_empty()).then(|| format!("no node has room for a replica of group {}", numbers(groups)))
+}
+
 /// Why a cluster without pending moves is not settled, if that is known.
 fn unsettled(status: &Status) -> Option<String> {
+    // A lost node stays silent, and is not what an operator can change.
+    if let Some(lack) = lack_of_room(status) {
+        return Some(lack);
+    }
     if let Some(problem) = status.problems.first() {
         if problem.group == 0 && problem.has_left_history() {
             return Some(format!("node {} takes no part in the cluster", problem.node));
@@ -458,6 +467,10 @@ mod tests {
             (json!({ "unfit_leaders": [1] }), "node 1 leads and should not"),
             (json!({ "meta_leader": null }), "the meta group has no leader"),
             (json!({ "silent_nodes": [2] }), "no response from node 2"),
+            (
+                json!({ "silent_nodes": [2], "groups_without_room": [6] }),
+                "no node has room for a replica of group 6",
+            ),
         ];
         for (mut changes, reason) in cases {
             changes["settled"] = json!(false);

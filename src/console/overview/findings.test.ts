@@ -16,6 +16,7 @@ const HEALTHY: Cluster = {
   meta_leader: 1,
   groups: 1,
   groups_without_leader: [],
+  groups_without_room: [],
   silent_nodes: [],
   unfit_leaders: [],
   moves: 0,

@@ -33,6 +33,7 @@ fn overview(cluster: ClusterStatus, health: Health, configured_nodes: usize) -> 
         meta_leader: cluster.meta_leader,
         groups: cluster.groups,
         groups_without_leader: cluster.groups_without_leader,
+        groups_without_room: health.groups_without_room,
         moves: cluster.moves,
         wanted_replicas: cluster.wanted_replicas,
         replication_factor: cluster.replication_factor,
