@@ -99,8 +99,8 @@ impl SparseFile for HintedFile {
         self.0.punch_hole(bytes)
     }
 
-    fn read_ahead(&self, bytes: Range<u64>) {
-        for offset in bytes.step_by(PAGE_BYTES) {
+    fn read_ahead(&self, parts: &[Range<u64>]) {
+        for offset in parts.iter().flat_map(|part| part.clone().step_by(PAGE_BYTES)) {
             self.1.warm(offset);
         }
     }

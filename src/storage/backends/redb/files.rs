@@ -58,8 +58,8 @@ pub trait SparseFile: Debug + Send + Sync {
         true
     }
 
-    /// Hints that these bytes will be read soon. Does not wait for them.
-    fn read_ahead(&self, _bytes: Range<u64>) {}
+    /// Brings these parts of the file into the page cache, all at once, as they will be read soon. May also do nothing.
+    fn read_ahead(&self, _parts: &[Range<u64>]) {}
 
     /// Writes the changed pages among these bytes to the disk, and waits for them. A sync of the whole file follows, so this may
     /// also do nothing.
@@ -71,7 +71,7 @@ pub trait SparseFile: Debug + Send + Sync {
     }
 }
 
-/// Held while a range is synced. So the disk's queue stays short, however many stores and copies are being written.
+/// Held while a range is synced or read ahead. So the disk's queue stays short, however many stores and copies are at work.
 static DISK_TURN: Mutex<()> = Mutex::new(());
 
 impl SparseFile for File {
@@ -90,11 +90,26 @@ impl SparseFile for File {
     }
 
     #[cfg(target_os = "linux")]
-    fn read_ahead(&self, bytes: Range<u64>) {
+    fn read_ahead(&self, parts: &[Range<u64>]) {
+        use std::num::NonZeroU64;
+        use std::os::unix::fs::FileExt as _;
+
         use rustix::fs::{Advice, fadvise};
-        let length = std::num::NonZeroU64::new(bytes.end - bytes.start);
-        // The read itself reports any error.
-        let _ = fadvise(self, bytes.start, length, Advice::WillNeed);
+
+        let _turn = DISK_TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        // Failures are left to the reads that follow.
+        for part in parts {
+            let _ = fadvise(
+                self,
+                part.start,
+                NonZeroU64::new(part.end - part.start),
+                Advice::WillNeed,
+            );
+        }
+        // The turn lasts until the disk is done.
+        for part in parts {
+            let _ = self.read_at(&mut [0], part.end.saturating_sub(1));
+        }
     }
 
     /// `msync` is the one call for a part of a file that safe Rust offers. The mapping's memory is never touched.

@@ -93,9 +93,9 @@ impl Control {
     }
 
     /// See [`SparseFile::read_ahead`].
-    pub(super) fn read_ahead(&self, bytes: Range<u64>) {
+    pub(super) fn read_ahead(&self, parts: &[Range<u64>]) {
         if let Some(file) = &self.sparse {
-            file.read_ahead(bytes);
+            file.read_ahead(parts);
         }
     }
 

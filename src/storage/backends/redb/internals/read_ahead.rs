@@ -2,8 +2,8 @@
 //!
 //! redb reads one page at a time, and neighbouring leaves lie anywhere in the file. On a cloud disk, a scan would so spend its time
 //! waiting for single reads, and use a fraction of the bandwidth. The hints follow the last durable commit, which is nearly the
-//! scan's. A wrong one only wastes a read. Each step adds as much as one piece of a sync, as the owner's log may have to wait for
-//! all of it.
+//! scan's. A wrong one only wastes a read. A step is as large as one piece of a sync, and takes turns with those, as the owner's
+//! log may have to wait for all of it.
 
 use ::redb::{Key, TableDefinition, TableHandle as _, Value};
 
@@ -38,7 +38,8 @@ impl<'a> ReadAhead<'a> {
         if read_cost() <= self.due_after {
             return;
         }
-        self.due_after = read_cost() + PIECE_BYTES;
+        // The first leaf has been read, and the next step must come before a leaf without a hint.
+        self.due_after = read_cost() + PIECE_BYTES - 2 * MIN_READ_BYTES;
         let Ok(file) = self.control.file() else {
             return;
         };
@@ -46,17 +47,17 @@ impl<'a> ReadAhead<'a> {
         let is_before = |other: &[u8]| K::compare(other, key.as_ref()).is_lt();
         let mut cost = 0;
         let leaves = walk::leaves_after(file, table.name(), is_before).into_iter().flatten();
-        // The previous step has hinted at the first half.
         let leaves = leaves.take_while(|leaf| {
-            let is_within_reach = cost < 2 * PIECE_BYTES;
+            let is_within_reach = cost < PIECE_BYTES;
             cost += MIN_READ_BYTES.max(leaf.end - leaf.start);
             is_within_reach
         });
         // Leaves of one commit lie close together, and a small gap costs less than another request.
+        let mut parts = Vec::new();
         for run in join(leaves.collect(), MIN_READ_BYTES) {
-            for start in (run.start..run.end).step_by(MAX_HINT_BYTES as usize) {
-                self.control.read_ahead(start..run.end.min(start + MAX_HINT_BYTES));
-            }
+            let starts = (run.start..run.end).step_by(MAX_HINT_BYTES as usize);
+            parts.extend(starts.map(|start| start..run.end.min(start + MAX_HINT_BYTES)));
         }
+        self.control.read_ahead(&parts);
     }
 }
