@@ -274,15 +274,11 @@ pub(crate) const MIN_REUSABLE_BYTES: u64 = 32 * 1024 * 1024;
 /// How often a group does its background work.
 pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Rounds of background work after which a group that has become quiet makes a checkpoint. The journal has all entries already,
-/// so checkpoints only bound the replay after a crash, and free disk space.
+/// Rounds of background work between two checkpoints. One is made earlier if many bytes were applied. The journal has all
+/// entries already, so this only bounds the replay after a crash, and the memory for applied entries.
 pub(crate) const CHECKPOINT_EVERY: u64 = 4;
 
-/// The same for a group that is being written to, unless many bytes were applied. Each checkpoint rewrites pages for every stream
-/// that is growing, and most replies end within this time.
-pub(crate) const BUSY_CHECKPOINT_EVERY: u64 = 32;
-
-/// Every so many rounds, a group without writes makes a checkpoint anyway. Space may have become free, or a lagging
+/// Every so many rounds, a group with few or no writes makes a checkpoint anyway. Space may have become free, or a lagging
 /// replica may have caught up.
 pub(crate) const IDLE_CHECKPOINT_EVERY: u64 = 16;
 

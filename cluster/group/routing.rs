@@ -83,12 +83,6 @@ impl RoutingTable {
             .copied()
     }
 
-    /// How many replicas a node has.
-    pub(crate) fn replicas_on(&self, node: u64) -> u64 {
-        let replicas = self.groups.values().flatten();
-        replicas.filter(|(_, host)| *host == node).count() as u64
-    }
-
     /// The replicas of a group, as replica and node ids.
     pub(crate) fn replicas(&self, group: u64) -> &[(u64, u64)] {
         self.groups.get(&group).map_or(&[], Vec::as_slice)

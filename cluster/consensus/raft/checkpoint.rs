@@ -21,8 +21,9 @@ use crate::blocking::{blocking, blocking_write};
 /// The journal's budget for all replicas of a node, as a multiple of what one may keep.
 const LOGS_PER_JOURNAL: u64 = 8;
 
-/// The log that all replicas of a node may have to replay after a crash, likewise. By default, a cloud disk needs some seconds for it.
-const LOGS_PER_REPLAY: u64 = 3;
+/// The bytes that a replica keeps of its log, divided by these, are many for one checkpoint, or few.
+const MANY_BYTES_DIVISOR: u64 = 4;
+const FEW_BYTES_DIVISOR: u64 = 256;
 
 /// Makes a replica's checkpoints and snapshots, and decides how much of its log stays for followers that lag.
 pub struct Checkpointer {
@@ -85,17 +86,20 @@ impl Checkpointer {
         }
     }
 
-    /// Makes a checkpoint of the applied entries, if one is due or they exceed the log's usual length, and then purges the log
-    /// that is no longer needed.
+    /// Makes a checkpoint of the applied entries, if one is due or there are many, and then purges the log that is no
+    /// longer needed.
     pub async fn checkpoint(&self, is_due: bool) -> Result<(), WriteError> {
-        let min_bytes = if is_due { 0 } else { self.keep_log_bytes };
+        let min_bytes = if is_due {
+            0
+        } else {
+            self.keep_log_bytes / MANY_BYTES_DIVISOR
+        };
         self.checkpoint_with(min_bytes).await
     }
 
-    /// As [`Self::checkpoint`], which is due if the entries exceed this replica's share of a replay on a node with this many.
-    pub async fn checkpoint_beyond_share(&self, replicas: u64) -> Result<(), WriteError> {
-        let share_bytes = self.keep_log_bytes * LOGS_PER_REPLAY / replicas.max(LOGS_PER_REPLAY);
-        self.checkpoint_with(share_bytes).await
+    /// As a [`Self::checkpoint`] that is due, unless the entries are so few that its fixed cost would dominate.
+    pub async fn checkpoint_unless_small(&self) -> Result<(), WriteError> {
+        self.checkpoint_with(self.keep_log_bytes / FEW_BYTES_DIVISOR).await
     }
 
     async fn checkpoint_with(&self, min_bytes: u64) -> Result<(), WriteError> {

@@ -14,8 +14,8 @@ use super::Host;
 use super::reclaim::reclaim;
 use super::replica::LocalReplica;
 use crate::limits::{
-    BUSY_CHECKPOINT_EVERY, CHECKPOINT_EVERY, HOUSEKEEPING_INTERVAL, IDLE_CHECKPOINT_EVERY, MAINTENANCE_INTERVAL,
-    MAINTENANCE_PAUSE, WRITE_TIMEOUT,
+    CHECKPOINT_EVERY, HOUSEKEEPING_INTERVAL, IDLE_CHECKPOINT_EVERY, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE,
+    WRITE_TIMEOUT,
 };
 
 /// Operators name it in `log_filter`, so it does not follow the module's path.
@@ -41,46 +41,19 @@ enum LastWrite {
 enum Plan {
     Never,
     IfLarge,
-    IfBeyondShare,
+    UnlessSmall,
     Always,
 }
 
-/// How soon the memtable has to be in the file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Haste {
-    None,
-    /// Only a checkpoint frees the space of deleted data, and the log.
-    Soon,
-    AtOnce,
-}
-
-fn plan(round: u64, last_write: LastWrite, haste: Haste) -> Plan {
-    let every = match (haste, last_write) {
-        (Haste::AtOnce, _) => 1,
-        (_, LastWrite::BeforeCheckpoint) => IDLE_CHECKPOINT_EVERY,
-        (Haste::Soon, _) | (Haste::None, LastWrite::BeforeThisRound) => CHECKPOINT_EVERY,
-        (Haste::None, LastWrite::InThisRound) => BUSY_CHECKPOINT_EVERY,
-    };
-    if round.is_multiple_of(every) {
-        Plan::Always
-    } else if last_write == LastWrite::BeforeCheckpoint {
-        Plan::Never
-    } else if round.is_multiple_of(CHECKPOINT_EVERY) {
-        Plan::IfBeyondShare
-    } else {
-        Plan::IfLarge
+fn plan(round: u64, last_write: LastWrite, is_urgent: bool) -> Plan {
+    if is_urgent || round.is_multiple_of(IDLE_CHECKPOINT_EVERY) {
+        return Plan::Always;
     }
-}
-
-fn haste(host: &Host, local: &LocalReplica) -> Haste {
-    // When the disk runs out of space, write the stores out while that is still possible. A split's drop fills the memtable
-    // with small entries, and a batch would have to flush it.
-    if !host.has_space() || is_dropping(local) {
-        Haste::AtOnce
-    } else if host.context.disk.has_plenty() {
-        Haste::None
-    } else {
-        Haste::Soon
+    match last_write {
+        LastWrite::BeforeCheckpoint => Plan::Never,
+        _ if !round.is_multiple_of(CHECKPOINT_EVERY) => Plan::IfLarge,
+        LastWrite::InThisRound => Plan::UnlessSmall,
+        LastWrite::BeforeThisRound => Plan::Always,
     }
 }
 
@@ -116,16 +89,16 @@ pub(crate) async fn make_checkpoints(host: Weak<Host>) {
             LastWrite::InThisRound
         };
         last_state = state;
-        let plan = plan(round, last_write, haste(&host, &local));
+        // When the disk runs out of space, write the stores out while that is still possible. A split's drop fills the memtable
+        // with small entries, and a batch would have to flush it.
+        let is_urgent = !host.has_space() || is_dropping(&local);
+        let plan = plan(round, last_write, is_urgent);
         let checkpointer = &local.replica.checkpointer;
         let _flushing = local.flushing.lock().await;
         let made = match plan {
             Plan::Never => continue,
             Plan::IfLarge => checkpointer.checkpoint(false).await,
-            Plan::IfBeyondShare => {
-                let replicas = host.context.routing.now().replicas_on(host.context.node);
-                checkpointer.checkpoint_beyond_share(replicas).await
-            }
+            Plan::UnlessSmall => checkpointer.checkpoint_unless_small().await,
             Plan::Always => checkpointer.checkpoint(true).await,
         };
         if let Err(error) = made {
@@ -176,7 +149,7 @@ impl Host {
         }
     }
 
-    /// Flushes a part of the local store's memtable, unless the store is being written. Returns whether it did.
+    /// Flushes the local store's memtable, unless the store is being written. Returns whether it did.
     pub(crate) async fn flush(&self) -> bool {
         let Some(local) = self.local().filter(|local| !local.has_failed.load(Ordering::Relaxed)) else {
             return false;
@@ -188,7 +161,7 @@ impl Host {
         let flushed = blocking_write(move || {
             storage
                 .replica()
-                .map_or(Ok(false), |store| store.flush_partly())
+                .map_or(Ok(false), |store| store.flush())
                 .map_err(std::io::Error::other)
         })
         .await;
@@ -269,25 +242,14 @@ mod tests {
 
     #[test]
     fn checkpoints_wait_only_unless_urgent_and_not_for_ever() {
-        use Plan::{Always, IfBeyondShare, IfLarge, Never};
-        let rounds = [1, CHECKPOINT_EVERY, IDLE_CHECKPOINT_EVERY, BUSY_CHECKPOINT_EVERY];
-        for (last_write, haste, plans) in [
-            (LastWrite::BeforeCheckpoint, Haste::None, [Never, Never, Always, Always]),
-            (LastWrite::BeforeCheckpoint, Haste::Soon, [Never, Never, Always, Always]),
-            (
-                LastWrite::BeforeThisRound,
-                Haste::None,
-                [IfLarge, Always, Always, Always],
-            ),
-            (
-                LastWrite::InThisRound,
-                Haste::None,
-                [IfLarge, IfBeyondShare, IfBeyondShare, Always],
-            ),
-            (LastWrite::InThisRound, Haste::Soon, [IfLarge, Always, Always, Always]),
+        let rounds = [1, CHECKPOINT_EVERY, IDLE_CHECKPOINT_EVERY];
+        for (last_write, plans) in [
+            (LastWrite::BeforeCheckpoint, [Plan::Never, Plan::Never, Plan::Always]),
+            (LastWrite::BeforeThisRound, [Plan::IfLarge, Plan::Always, Plan::Always]),
+            (LastWrite::InThisRound, [Plan::IfLarge, Plan::UnlessSmall, Plan::Always]),
         ] {
-            assert_eq!(rounds.map(|round| plan(round, last_write, haste)), plans);
-            assert_eq!(rounds.map(|round| plan(round, last_write, Haste::AtOnce)), [Always; 4]);
+            assert_eq!(rounds.map(|round| plan(round, last_write, false)), plans);
+            assert_eq!(rounds.map(|round| plan(round, last_write, true)), [Plan::Always; 3]);
         }
     }
 }
