@@ -16,10 +16,17 @@ pub(crate) struct Claims {
     by_group: Mutex<BTreeMap<u64, Claimed>>,
     /// The groups whose last attempt did not fit.
     without_room: Mutex<BTreeSet<u64>>,
-    /// When a disk that reported free space last refused a copy, and how much the copies had written.
-    quota: Mutex<Option<(Instant, u64)>>,
+    quota: Mutex<Option<Quota>>,
     /// Notified when a copy ends, so that the next one can begin.
     pub(crate) ended: Notify,
+}
+
+/// A disk that reported free space has refused a copy.
+#[derive(Clone, Copy)]
+struct Quota {
+    met_at: Instant,
+    /// What the copies had written by then.
+    written_bytes: u64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -62,13 +69,14 @@ impl Claims {
     /// Notes that the disk takes no more than the copies have written.
     pub(super) fn note_quota(&self) {
         let written_bytes = self.by_group.lock().values().map(|claimed| claimed.written_bytes).sum();
-        *self.quota.lock() = Some((Instant::now(), written_bytes));
+        let met_at = Instant::now();
+        *self.quota.lock() = Some(Quota { met_at, written_bytes });
     }
 
     /// The most that copies can write, if they have met a quota lately.
     pub(super) fn quota_bytes(&self) -> Option<u64> {
-        let (met_at, bytes) = (*self.quota.lock())?;
-        (met_at.elapsed() < QUOTA_MEMORY).then_some(bytes)
+        let quota = (*self.quota.lock())?;
+        (quota.met_at.elapsed() < QUOTA_MEMORY).then_some(quota.written_bytes)
     }
 
     pub(super) fn has_source(&self, node: u64) -> bool {
