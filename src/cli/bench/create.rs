@@ -9,8 +9,9 @@ use serde_json::json;
 use super::client::{Done, Failed, Operation};
 use super::connection::Connection;
 use super::error::BenchError;
+use super::names::Names;
 use super::options::{Options, RateOption};
-use super::target::{self, Target};
+use super::target;
 use super::{append, report, threads};
 
 /// Create streams.
@@ -36,9 +37,8 @@ pub(super) struct CreateArgs {
 pub(super) fn run(args: &CreateArgs) -> Result<(), BenchError> {
     let options = &args.options;
     let addresses = options.addresses()?;
-    let names = Arc::new(Names {
-        target: options.target,
-        prefix: options.prefix(),
+    let names = Arc::new(UnusedNames {
+        names: options.names(),
         next: AtomicU64::new(0),
     });
     let body = append::message(&args.content_type, args.size as usize);
@@ -67,23 +67,21 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), BenchError> {
 }
 
 /// The next unused name.
-struct Names {
-    target: Target,
-    prefix: String,
+struct UnusedNames {
+    names: Names,
     next: AtomicU64,
 }
 
-impl Names {
+impl UnusedNames {
     fn next(&self) -> String {
-        self.target
-            .path(&self.prefix, self.next.fetch_add(1, Ordering::Relaxed))
+        self.names.path(self.next.fetch_add(1, Ordering::Relaxed))
     }
 }
 
 /// One connection, which creates streams.
 struct Create {
     address: String,
-    names: Arc<Names>,
+    names: Arc<UnusedNames>,
     content_type: String,
     body: Vec<u8>,
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `options` | flags that all workloads share |
 //! | `target` | the paths and headers of each kind of server |
+//! | `names` | the names of a run's streams |
 //! | `connection` | a persistent HTTP/1.1 connection |
 //! | `stream` | a connection's socket, with or without TLS |
 //! | `chunked` | decoding chunked bodies |
@@ -37,6 +38,7 @@ mod fan_out;
 mod gate;
 mod long_poll;
 mod message;
+mod names;
 mod options;
 mod pace;
 mod prepare;

@@ -1,6 +1,5 @@
 //! Flags that all workloads share.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use weir_auth::secret::Redacted;
 use weir_server::config;
 
 use super::error::BenchError;
+use super::names::Names;
 use super::stream;
 use super::target::Target;
 use crate::client::{SERVER_HEADING, TokenArgs, server_address};
@@ -45,7 +45,7 @@ pub(super) struct Options {
     /// How many threads share the connections
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(super) threads: u16,
-    /// The prefix of this run's stream names; random by default
+    /// Name this run's streams NAME-0, NAME-1 and so on; by default, their names are random
     #[arg(long, value_name = "NAME", value_parser = prefix)]
     prefix: Option<String>,
     /// Print one JSON object
@@ -99,11 +99,9 @@ impl Options {
         }
     }
 
-    /// The prefix of this run's stream names. It is random by default, so that runs on the same server do not share
-    /// streams.
-    pub(super) fn prefix(&self) -> String {
-        let random = || format!("bench-{:016x}", RandomState::new().hash_one(std::process::id()));
-        self.prefix.clone().unwrap_or_else(random)
+    /// The names of this run's streams.
+    pub(super) fn names(&self) -> Names {
+        Names::new(self.target, self.prefix.clone())
     }
 }
 

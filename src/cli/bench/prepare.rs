@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use super::client::{Failed, connect, unreachable_at};
 use super::connection::Connection;
 use super::error::BenchError;
+use super::names::Names;
 use super::options::Options;
 use super::target::{self, Target};
 
@@ -70,7 +71,7 @@ pub(super) fn streams(options: &Options, count: u64, content_type: &str) -> Resu
     let addresses = options.addresses()?;
     let creator = Arc::new(Creator {
         target: options.target,
-        prefix: options.prefix(),
+        names: options.names(),
         content_type: content_type.to_owned(),
         count,
         next: AtomicU64::new(0),
@@ -97,7 +98,7 @@ pub(super) fn streams(options: &Options, count: u64, content_type: &str) -> Resu
 
 struct Creator {
     target: Target,
-    prefix: String,
+    names: Names,
     content_type: String,
     count: u64,
     next: AtomicU64,
@@ -115,7 +116,7 @@ async fn create_share(creator: Arc<Creator>, index: u64) -> Result<Vec<(u64, Str
         if number >= creator.count {
             return Ok(created);
         }
-        let path = creator.target.path(&creator.prefix, number);
+        let path = creator.names.path(number);
         let (creating_node, start) = creator.create(&path, node, &mut connections).await?;
         node = creating_node;
         let leader = (creator.target == Target::Ursula).then_some(node);
