@@ -16,7 +16,7 @@ TTL_S = 60
 NATS_CONFIG = """server_name: n{node}
 listen: 127.0.0.1:{port}
 jetstream {{ store_dir: "{data}", sync_interval: always }}
-cluster {{ name: c, listen: 127.0.0.1:{route_port}, routes: [{routes}] }}
+cluster {{ name: c, listen: 127.0.0.1:{route_port}, advertise: "127.0.0.1:{advertised_port}", routes: [{routes}] }}
 """
 NATS_STREAM = {
     "name": "replies",
@@ -36,7 +36,12 @@ class Broker(Server):
         self.home = home
         first = free_base_port(range(2 * NODES + 1))
         self.node_ports = range(first, first + NODES)
+        self.peer_ports = list(self.node_ports)
         self.ports = [first + 2 * NODES]
+
+    def peer_port(self, caller: int, target: int) -> int:
+        """Where one node reaches another."""
+        return self.links.port(caller, target) if self.links else self.peer_ports[target]
 
     def start_node(self, command: list[object], port: int) -> None:
         self.launch(Process(command, self.home / f"log-{port}")).wait_for_port(port)
@@ -51,13 +56,13 @@ class Redis(Broker):
 
     def start(self) -> Self:
         primary = self.node_ports[0]
-        for port in self.node_ports:
-            data = self.home / str(port)
-            data.mkdir()
+        for node, port in enumerate(self.node_ports):
+            data = self.home / f"node-{node}"
+            data.mkdir(exist_ok=True)
             command: list[object] = ["redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", data, "--save", ""]
             command += ["--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", 0]
             if port != primary:
-                command += ["--replicaof", "127.0.0.1", primary]
+                command += ["--replicaof", "127.0.0.1", self.peer_port(node, 0)]
             self.start_node(command, port)
         self.urls = [f"redis://127.0.0.1:{primary}"]
         wait_until(lambda: self.online_replicas() == NODES - 1, "the replicas of Redis", poll_s=0.05)
@@ -79,15 +84,21 @@ class Nats(Broker):
     def __init__(self, home: Path, turn: int) -> None:
         super().__init__(home)
         self.turn = turn
+        self.peer_ports = [port + NODES for port in self.node_ports]
 
     def start(self) -> Self:
-        routes = ", ".join(f"nats://127.0.0.1:{port + NODES}" for port in self.node_ports)
         for node, port in enumerate(self.node_ports):
-            data = self.home / str(port)
-            config = data.with_suffix(".conf")
-            config.write_text(
-                NATS_CONFIG.format(node=node, port=port, data=data, route_port=port + NODES, routes=routes)
+            others = [other for other in range(NODES) if other != node]
+            text = NATS_CONFIG.format(
+                node=node,
+                port=port,
+                data=self.home / f"node-{node}",
+                route_port=self.peer_ports[node],
+                advertised_port=self.peer_port(node, node),
+                routes=", ".join(f"nats://127.0.0.1:{self.peer_port(node, other)}" for other in others),
             )
+            config = self.home / f"node-{node}.conf"
+            config.write_text(text)
             self.start_node(["nats-server", "--config", config], port)
         leader = wait_until(self.create_stream, "the stream of NATS", poll_s=0.1, tolerate=(TimeoutError,))
         first = int(leader.removeprefix("n")) + self.turn

@@ -79,6 +79,7 @@ def parse_options() -> argparse.Namespace:
     weir_help = "a build, and the src/client of its packages; repeat it for more sides (default: this checkout)"
     add("--weir", type=parse_build, action="append", metavar="[NAME=]PROGRAM[,CLIENT]", help=weir_help)
     add("--sides", type=names, help=f"default: {','.join(KINDS)} and each NAME")
+    add("--cloud", action="store_true", help="give the servers modelled cloud disks and links; needs root")
     add("--languages", type=names, default=",".join(LANGUAGES), help="default: %(default)s")
     add("--runs", type=positive, default=FULL_RUNS, help="runs per side (default: %(default)s)")
     add("--seconds", type=positive, default=FULL_SECONDS, help="measured length of a run (default: %(default)s)")
@@ -131,6 +132,7 @@ def measure(options: argparse.Namespace, language: str, load: Load) -> Iterator[
     sides = sides_in(options, language)
     for index, name in enumerate(turns(list(sides), options.runs)):
         result: Result = {"language": language, "load": str(load), "side": name, "kind": sides[name].kind}
+        result["is_cloud"] = options.cloud
         try:
             figures = reply_run.run(options, sides[name], language, load, index // len(sides))
         except (Failure, OSError) as failure:

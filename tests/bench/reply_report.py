@@ -33,6 +33,7 @@ COLUMNS = {
     "main_thread_us": "Their main thread, µs",
     "node_bytes": "Bytes between nodes",
 }
+SETTINGS = {True: "Modelled cloud", False: "Loopback"}
 HEADLINES = {"p50_ms": "Median delay, ms", "servers_us": "Servers' CPU per token, µs"}
 
 # A run with its conditions. Its `figures` are None if it failed.
@@ -42,23 +43,26 @@ Block = dict[str, list[Result]]
 
 
 class Case(NamedTuple):
+    is_cloud: bool
     source: str
     language: str
     load: Load
 
     def __str__(self) -> str:
-        return f"{LANGUAGES[self.language]}, {self.load}"
+        return f"{SETTINGS[self.is_cloud]}, {LANGUAGES[self.language]}, {self.load}"
 
 
 def case_of(result: Result) -> Case:
-    return Case(KINDS[result["kind"]].source, result["language"], Load(*map(int, result["load"].split("x"))))
+    load = Load(*map(int, result["load"].split("x")))
+    return Case(result.get("is_cloud", False), KINDS[result["kind"]].source, result["language"], load)
 
 
 def blocks(results: list[Result]) -> dict[Case, Block]:
     found: dict[Case, Block] = {}
     for result in sorted(results, key=lambda result: list(KINDS).index(result["kind"])):
         found.setdefault(case_of(result), {}).setdefault(result["side"], []).append(result)
-    return {case: found[case] for case in sorted(found, key=lambda case: (case.language, case.load.replies, case.load))}
+    cases = sorted(found, key=lambda case: (not case.is_cloud, case.language, case.load.replies, case.load))
+    return {case: found[case] for case in cases}
 
 
 def merge(files: Iterable[list[Result]]) -> list[Result]:
@@ -126,10 +130,9 @@ def summary(results: list[Result]) -> str:
     rows = []
     for case, block in beside_nats(results).items():
         cells = [[cell(values(block[side], each)) if side in block else "-" for side in sides] for each in HEADLINES]
-        rows.append(
-            [f"{case.load.backends} in {LANGUAGES[case.language]}", str(case.load.replies), *map(" / ".join, cells)]
-        )
-    return table(" | ".join(["Backends", "Replies", *headings]), rows)
+        backends = f"{case.load.backends} in {LANGUAGES[case.language]}"
+        rows.append([SETTINGS[case.is_cloud], backends, str(case.load.replies), *map(" / ".join, cells)])
+    return table(" | ".join(["Setting", "Backends", "Replies", *headings]), rows)
 
 
 def chart(results: list[Result]) -> str:

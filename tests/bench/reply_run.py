@@ -12,6 +12,7 @@ import reply_backend
 from brokers import NODES, TTL_S, Broker, Nats, Redis
 from machine import bytes_between, watch_pauses
 from processes import Home, cpu_seconds, resident_bytes
+from reply_cloud import modelled_cloud
 from reply_figures import Figures, Received, figures_of
 from reply_sides import KINDS, Load, Side
 from usage import machine_cpu_seconds
@@ -49,10 +50,17 @@ def plan_of(side: Side, load: Load, server: WeirServe | Broker) -> dict[str, obj
     }
 
 
-def costs_so_far(servers: list[int], backend: int, pages: int) -> Figures:
+def bytes_between_nodes(server: WeirServe | Broker) -> float:
+    nodes = server.pids()[:NODES]
+    # A link sends each byte a second time.
+    return bytes_between([*nodes, server.links.pid]) / 2 if server.links else bytes_between(nodes)
+
+
+def costs_so_far(server: WeirServe | Broker, backend: int, pages: int) -> Figures:
+    servers = server.pids()
     return {
         # This takes longest, so it comes first: the caller reads the clock afterwards.
-        "node_bytes": bytes_between(servers[:NODES]),
+        "node_bytes": bytes_between_nodes(server),
         "servers_us": sum(map(cpu_seconds, servers)) * 1e6,
         "gateway_us": sum(map(cpu_seconds, servers[NODES:])) * 1e6,
         "backends_us": cpu_seconds(backend) * 1e6,
@@ -64,6 +72,8 @@ def costs_so_far(servers: list[int], backend: int, pages: int) -> Figures:
 def run(options: Namespace, side: Side, language: str, load: Load, turn: int) -> Figures:
     with Home(options.directory) as home, contextlib.ExitStack() as started:
         server = server_of(side, home, turn)
+        if options.cloud:
+            server.links = started.enter_context(modelled_cloud(home, server.peer_ports))
         started.callback(server.kill)
         server.start()
         server.settle()
@@ -83,10 +93,10 @@ def run(options: Namespace, side: Side, language: str, load: Load, turn: int) ->
         started.callback(pages.kill)
 
         time.sleep(options.warm_up)
-        before = costs_so_far(server.pids(), backend.pid, pages.pid)
+        before = costs_so_far(server, backend.pid, pages.pid)
         begin = time.monotonic()
         pauses = watch_pauses(home, planned_end)
-        after = costs_so_far(server.pids(), backend.pid, pages.pid)
+        after = costs_so_far(server, backend.pid, pages.pid)
         end = time.monotonic()
 
         wait_until(lambda: pages.is_over() or backend.is_over(), "the last replies")
@@ -98,4 +108,6 @@ def run(options: Namespace, side: Side, language: str, load: Load, turn: int) ->
         costs = {name: after[name] - before[name] for name in after}
         other_cores = max(0, costs.pop("other_us")) / 1e6 / (end - begin)
         node_mib = max(map(resident_bytes, server.pids()[:NODES])) / 2**20
-        return figures_of(replies, begin, end, costs) | pauses | {"other_cores": other_cores, "node_mib": node_mib}
+        # The model's work, much of it in the kernel, cannot be told from other work.
+        unowned = {"model_cores": other_cores, "other_cores": 0} if options.cloud else {"other_cores": other_cores}
+        return figures_of(replies, begin, end, costs) | pauses | unowned | {"node_mib": node_mib}

@@ -7,7 +7,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from weir_kit import DevCluster, Failure, Node, Process, free_base_port, free_dev_addresses, wait_until
+from weir_kit import DevCluster, Failure, Links, Node, Process, free_base_port, free_dev_addresses, wait_until
 
 
 class Server:
@@ -24,6 +24,9 @@ class Server:
         self.environment = {}
         # What the load generator needs besides the URLs.
         self.load_args = []
+        # Where its nodes listen for each other, and the modelled links that they use to get there.
+        self.peer_ports: list[int] = []
+        self.links: Links | None = None
 
     def __enter__(self):
         return self

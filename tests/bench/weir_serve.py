@@ -57,6 +57,7 @@ class WeirServe(Server):
         self.addresses = free_addresses(nodes)
         # A node's peer port is the one before its client port, and its admin port the one after.
         self.ports = [each.client for each in self.addresses]
+        self.peer_ports = [each.peer for each in self.addresses]
         self.nodes: list[Node] = []
         self.tls: ssl.SSLContext | None = None
         self.access = Access()
@@ -74,6 +75,8 @@ class WeirServe(Server):
             node.tls = self.tls
             if cgroups:
                 node.wrapper = cgroups[index].launcher()
+            if self.links:
+                self.links.attach(index, node)
             self.launch(node)
         for node in self.nodes:
             node.wait_until_ready()

@@ -26,6 +26,11 @@ class Links:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    @property
+    def pid(self) -> int:
+        """The process that has the links' connections."""
+        return self._model.pid
+
     def port(self, caller: int, target: int) -> int:
         """Where a link listens."""
         return self._first_port + caller * len(self._peer_ports) + target

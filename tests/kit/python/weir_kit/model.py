@@ -56,6 +56,10 @@ class Model:
         )
         self._read_response()
 
+    @property
+    def pid(self) -> int:
+        return self._child.pid
+
     def ask(self, *words: object) -> str:
         """Executes a command, and returns its result."""
         assert self._child.stdin, "it is piped"
