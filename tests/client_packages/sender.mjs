@@ -73,6 +73,25 @@ await describe("the sender", () => {
     for (const sendIntervalMs of [-1, NaN, Infinity]) assert.throws(() => new Weir({ nodes, sendIntervalMs }), RangeError)
   })
 
+  test("rounds overlap only while they wait for disks and links", async () => {
+    // The package does not export this, and real rounds would make it a test of the machine's speed.
+    const { Rounds } = await import(new URL("rounds.js", import.meta.resolve("weir-client")))
+    function atOnce(shortestMs, usualMs, hasWritten = true) {
+      const rounds = new Rounds()
+      rounds.end(rounds.begin(0), shortestMs, hasWritten)
+      for (const second of range(25)) rounds.end(rounds.begin(second * 1000), second * 1000 + usualMs, hasWritten)
+      let count = 0
+      for (; rounds.freeAt() <= 25_000; count++) rounds.begin(25_000)
+      assert.equal(rounds.freeAt(), 25_025)
+      return count
+    }
+    assert.equal(atOnce(3, 4), 4, "a cloud")
+    assert.equal(atOnce(3, 30), 1, "a busy cloud")
+    assert.equal(atOnce(0.5, 1), 1, "loopback")
+    assert.equal(atOnce(80, 80), 1, "a distant cluster")
+    assert.equal(atOnce(3, 4, false), 1, "only checks")
+  })
+
   test("requests stay within the server's limits", async () => {
     const { client, singles } = observed()
     const writers = await open(client, 15)

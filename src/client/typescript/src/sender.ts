@@ -1,14 +1,13 @@
-// Decides when the jobs of a client's writers are sent, and which of them share a request. A round of requests leaves when the
-// previous one has ended. So a lone message waits for nothing, and a busy node gets fewer and fuller requests.
+// Decides when the jobs of a client's writers are sent, and which of them share a request. They leave in rounds of requests, which
+// wait for earlier ones (`rounds.ts`). So a lone message waits for nothing, and a busy node gets fewer and fuller requests.
 import { encodeItem } from "./bulk.ts"
 import type { Connection } from "./connection.ts"
 import { Bulk, Delivery, Job, type Source } from "./delivery.ts"
+import { Rounds } from "./rounds.ts"
 import type { Routes } from "./routes.ts"
 import { afterThisTurn, isolatesRequests, TIMER_ERROR_MS, unref, type Timer } from "./runtime.ts"
 import { Singles } from "./singles.ts"
 
-/** A round counts as ended after this time, so that a slow group does not hold up the streams of the others. */
-const MAX_ROUND_MS = 25
 /** A larger batch, in bytes or characters, gets a request of its own, as the others would wait for its upload. */
 const MAX_ITEM_SIZE = 32 * 1024
 /** Pauses end at multiples of this, so that repeated jobs share requests. */
@@ -29,7 +28,7 @@ export class Sender {
   /** Jobs for the next round. */
   #urgent: Job[] = []
   #intervalBeganAt = -Infinity
-  #round = { endsAt: -Infinity }
+  readonly #rounds = new Rounds()
   #roundTimer: Timer | undefined
   #isAboutToSend = false
   readonly #singleWrites: Singles
@@ -103,7 +102,7 @@ export class Sender {
     clearTimeout(this.#roundTimer)
     if (this.#waiting.size === 0 && this.#urgent.length === 0) return
     const now = performance.now()
-    const ms = Math.max(this.#round.endsAt, this.#urgent.length > 0 ? now : this.#intervalEndsAt(now)) - now
+    const ms = Math.max(this.#rounds.freeAt(), this.#urgent.length > 0 ? now : this.#intervalEndsAt(now)) - now
     if (ms >= TIMER_ERROR_MS) {
       this.#roundTimer = setTimeout(() => this.#scheduleRound(), Math.round(ms))
       return
@@ -122,12 +121,13 @@ export class Sender {
       this.#waiting.clear()
       this.#intervalBeganAt = now
     }
-    const round = { endsAt: now + MAX_ROUND_MS }
-    this.#round = round
+    const round = this.#rounds.begin(now)
     this.#isAboutToSend = false
     this.#scheduleRound()
-    for (const request of this.#send(jobs)) await request
-    round.endsAt = -Infinity
+    const requests = this.#send(jobs)
+    for (const request of requests) await request
+    const hasWritten = requests.length > 0 && jobs.some((job) => !job.source.isCheck && job.progress.failures === 0)
+    this.#rounds.end(round, performance.now(), hasWritten)
     this.#scheduleRound()
   }
 
