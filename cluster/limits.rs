@@ -274,14 +274,6 @@ pub(crate) const MIN_REUSABLE_BYTES: u64 = 32 * 1024 * 1024;
 /// How often a group does its background work.
 pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Rounds of background work between two checkpoints. One is made earlier if many bytes were applied. The journal has all
-/// entries already, so this only bounds the replay after a crash, and the memory for applied entries.
-pub(crate) const CHECKPOINT_EVERY: u64 = 4;
-
-/// Every so many rounds, a group with few or no writes makes a checkpoint anyway. Space may have become free, or a lagging
-/// replica may have caught up.
-pub(crate) const IDLE_CHECKPOINT_EVERY: u64 = 16;
-
 /// Budget of the journal's cache of recent entries, for all groups. It has the entries that are about to be applied or sent
 /// to followers. Followers that lag further read from the operating system's page cache.
 pub(crate) const JOURNAL_CACHE_BYTES: u64 = 16 * 1024 * 1024;

@@ -62,7 +62,7 @@ impl Eraser {
         let index = self.applied_by_leader(meta).await?;
         let is_purged = || Ok(try_purge(meta, index, kept_until));
         // A failure is left to the periodic checkpoint.
-        checkpoint_until(is_purged, || meta.checkpointer.checkpoint(true)).await
+        checkpoint_until(is_purged, || meta.checkpointer.checkpoint()).await
     }
 
     async fn applied_by_leader(&self, meta: &Replica) -> Result<u64, Fault> {

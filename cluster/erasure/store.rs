@@ -63,6 +63,10 @@ impl Eraser {
                 }
                 return Ok(dropped);
             }
+            // A complete copy waits for a checkpoint, which a busy group makes only rarely by itself.
+            if before > 0 && bytes == 0 {
+                group.host.checkpoint().await;
+            }
             let at_rate = Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND);
             sleep(began.elapsed().max(at_rate).max(MIN_PAUSE)).await;
         }

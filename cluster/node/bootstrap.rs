@@ -100,7 +100,7 @@ pub(super) async fn complete_restored(data_dir: &mut DataDirectory, commands: &A
             .map_err(|error| failed(error.to_string()))?;
     }
     // After a crash, the node serves clients from its stored state, which must have the new epoch.
-    let stored = commands.replica().checkpointer.checkpoint(true).await;
+    let stored = commands.replica().checkpointer.checkpoint().await;
     stored.map_err(|error| failed(error.to_string()))?;
     data_dir.note_restored()
 }

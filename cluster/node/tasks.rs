@@ -269,7 +269,7 @@ pub(super) async fn watch_failures(
         if checkpointed_at == Some(applied) && !round.is_multiple_of(IDLE_CHECKPOINT_EVERY) {
             continue;
         }
-        match meta.checkpointer.checkpoint(true).await {
+        match meta.checkpointer.checkpoint().await {
             Ok(()) => checkpointed_at = Some(applied),
             Err(_) if meta.is_closed() => return,
             Err(error) => {

@@ -48,7 +48,7 @@ impl Repairs {
         local
             .replica
             .checkpointer
-            .checkpoint(true)
+            .checkpoint()
             .await
             .map_err(std::io::Error::other)?;
         let disk = Arc::clone(&self.manager.context().disk);

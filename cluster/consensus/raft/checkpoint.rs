@@ -21,10 +21,6 @@ use crate::blocking::{blocking, blocking_write};
 /// The journal's budget for all replicas of a node, as a multiple of what one may keep.
 const LOGS_PER_JOURNAL: u64 = 8;
 
-/// The bytes that a replica keeps of its log, divided by these, are many for one checkpoint, or few.
-const MANY_BYTES_DIVISOR: u64 = 4;
-const FEW_BYTES_DIVISOR: u64 = 256;
-
 /// Makes a replica's checkpoints and snapshots, and decides how much of its log stays for followers that lag.
 pub struct Checkpointer {
     handle: Handle,
@@ -86,23 +82,18 @@ impl Checkpointer {
         }
     }
 
-    /// Makes a checkpoint of the applied entries, if one is due or there are many, and then purges the log that is no
-    /// longer needed.
-    pub async fn checkpoint(&self, is_due: bool) -> Result<(), WriteError> {
-        let min_bytes = if is_due {
-            0
-        } else {
-            self.keep_log_bytes / MANY_BYTES_DIVISOR
-        };
-        self.checkpoint_with(min_bytes).await
+    /// The usual length of the log, in bytes of payload.
+    pub fn keep_log_bytes(&self) -> u64 {
+        self.keep_log_bytes
     }
 
-    /// As a [`Self::checkpoint`] that is due, unless the entries are so few that its fixed cost would dominate.
-    pub async fn checkpoint_unless_small(&self) -> Result<(), WriteError> {
-        self.checkpoint_with(self.keep_log_bytes / FEW_BYTES_DIVISOR).await
+    /// Makes a checkpoint of the applied entries, and then purges the log that is no longer needed.
+    pub async fn checkpoint(&self) -> Result<(), WriteError> {
+        self.checkpoint_from(0).await
     }
 
-    async fn checkpoint_with(&self, min_bytes: u64) -> Result<(), WriteError> {
+    /// As [`Self::checkpoint`], but only purges unless the entries since the last checkpoint have at least `min_bytes` of payload.
+    pub async fn checkpoint_from(&self, min_bytes: u64) -> Result<(), WriteError> {
         let stopped = |error: String| WriteError::Stopped(error);
         let begin = self.with_state_machine(move |state| Box::pin(state.begin_checkpoint(min_bytes)));
         let begun = begin.await.map_err(|error| stopped(error.to_string()))?;

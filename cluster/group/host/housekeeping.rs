@@ -6,17 +6,15 @@ use std::sync::{Arc, Weak};
 use weir_consensus::blocking::{blocking, blocking_write};
 use weir_consensus::raft::rest;
 use weir_protocol::Fault;
-use weir_storage::StorageError;
 use weir_storage::command::Command;
 use weir_storage::features::split::Phase;
+use weir_storage::{MemtableBudget, StorageError};
 
 use super::Host;
+use super::checkpoint_plan::{Facts, Haste, LastWrite, plan};
 use super::reclaim::reclaim;
 use super::replica::LocalReplica;
-use crate::limits::{
-    CHECKPOINT_EVERY, HOUSEKEEPING_INTERVAL, IDLE_CHECKPOINT_EVERY, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE,
-    WRITE_TIMEOUT,
-};
+use crate::limits::{HOUSEKEEPING_INTERVAL, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, WRITE_TIMEOUT};
 
 /// Operators name it in `log_filter`, so it does not follow the module's path.
 const LOG_TARGET: &str = "weir_cluster::group::housekeeping";
@@ -28,38 +26,26 @@ const PHASES: u32 = 4;
 /// many to write would outlast the memtable's room.
 const STEPS_PER_CHECKPOINT: u32 = 32;
 
-/// When a replica last applied an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LastWrite {
-    BeforeCheckpoint,
-    BeforeThisRound,
-    InThisRound,
-}
-
-/// When a round makes a checkpoint.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Plan {
-    Never,
-    IfLarge,
-    UnlessSmall,
-    Always,
-}
-
-fn plan(round: u64, last_write: LastWrite, is_urgent: bool) -> Plan {
-    if is_urgent || round.is_multiple_of(IDLE_CHECKPOINT_EVERY) {
-        return Plan::Always;
-    }
-    match last_write {
-        LastWrite::BeforeCheckpoint => Plan::Never,
-        _ if !round.is_multiple_of(CHECKPOINT_EVERY) => Plan::IfLarge,
-        LastWrite::InThisRound => Plan::UnlessSmall,
-        LastWrite::BeforeThisRound => Plan::Always,
-    }
-}
+/// A store counts on four times the space of what it has applied since its last checkpoint, and only a checkpoint frees the space
+/// of deleted data. With less free space than this, checkpoints cannot be rare.
+const ROOM_FOR_RARE_CHECKPOINTS: u64 = 2 << 30;
 
 /// Whether a split is removing the streams that have moved to its child.
 fn is_dropping(local: &LocalReplica) -> bool {
     local.machine.store().ownership().phase() == Some(Phase::Dropping)
+}
+
+fn haste(host: &Host, local: &LocalReplica) -> Haste {
+    let disk = &host.context.disk;
+    // When the disk runs out of space, write the stores out while that is still possible. A split's drop fills the memtable
+    // with small entries, and a batch would have to flush it.
+    if !host.has_space() || is_dropping(local) {
+        Haste::AtOnce
+    } else if disk.has_room_for(ROOM_FOR_RARE_CHECKPOINTS) && !host.context.cold_tier.wants_space(disk) {
+        Haste::None
+    } else {
+        Haste::Soon
+    }
 }
 
 /// Makes checkpoints periodically, until the group is dropped.
@@ -89,25 +75,29 @@ pub(crate) async fn make_checkpoints(host: Weak<Host>) {
             LastWrite::InThisRound
         };
         last_state = state;
-        // When the disk runs out of space, write the stores out while that is still possible. A split's drop fills the memtable
-        // with small entries, and a batch would have to flush it.
-        let is_urgent = !host.has_space() || is_dropping(&local);
-        let plan = plan(round, last_write, is_urgent);
         let checkpointer = &local.replica.checkpointer;
-        let _flushing = local.flushing.lock().await;
-        let made = match plan {
-            Plan::Never => continue,
-            Plan::IfLarge => checkpointer.checkpoint(false).await,
-            Plan::UnlessSmall => checkpointer.checkpoint_unless_small().await,
-            Plan::Always => checkpointer.checkpoint(true).await,
+        let budget = local.machine.budget();
+        let facts = Facts {
+            round,
+            last_write,
+            haste: haste(&host, &local),
+            keep_log_bytes: checkpointer.keep_log_bytes(),
+            changed_streams: local.machine.with_replica_store(|store| store.changed_streams()),
+            memtable_budget_bytes: budget.map_or(0, MemtableBudget::limit_bytes),
+            stores: budget.map_or(1, MemtableBudget::stores),
         };
+        let Some(min_bytes) = plan(&facts) else {
+            continue;
+        };
+        let _flushing = local.flushing.lock().await;
+        let made = checkpointer.checkpoint_from(min_bytes).await;
         if let Err(error) = made {
             if host.fail(&local, "a checkpoint failed", &error.to_string()) {
                 return;
             }
             continue;
         }
-        if plan == Plan::Always {
+        if min_bytes == 0 {
             checkpointed_at = state;
         }
         local.checkpointed.notify_one();
@@ -145,11 +135,11 @@ impl Host {
     pub(crate) async fn checkpoint(&self) {
         if let Some(local) = self.local() {
             let _flushing = local.flushing.lock().await;
-            let _ = local.replica.checkpointer.checkpoint(true).await;
+            let _ = local.replica.checkpointer.checkpoint().await;
         }
     }
 
-    /// Flushes the local store's memtable, unless the store is being written. Returns whether it did.
+    /// Flushes a part of the local store's memtable, unless the store is being written. Returns whether it did.
     pub(crate) async fn flush(&self) -> bool {
         let Some(local) = self.local().filter(|local| !local.has_failed.load(Ordering::Relaxed)) else {
             return false;
@@ -161,7 +151,7 @@ impl Host {
         let flushed = blocking_write(move || {
             storage
                 .replica()
-                .map_or(Ok(false), |store| store.flush())
+                .map_or(Ok(false), |store| store.flush_partly())
                 .map_err(std::io::Error::other)
         })
         .await;
@@ -234,22 +224,4 @@ async fn maintain(host: &Host, local: &Arc<LocalReplica>) -> Result<(), StorageE
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn checkpoints_wait_only_unless_urgent_and_not_for_ever() {
-        let rounds = [1, CHECKPOINT_EVERY, IDLE_CHECKPOINT_EVERY];
-        for (last_write, plans) in [
-            (LastWrite::BeforeCheckpoint, [Plan::Never, Plan::Never, Plan::Always]),
-            (LastWrite::BeforeThisRound, [Plan::IfLarge, Plan::Always, Plan::Always]),
-            (LastWrite::InThisRound, [Plan::IfLarge, Plan::UnlessSmall, Plan::Always]),
-        ] {
-            assert_eq!(rounds.map(|round| plan(round, last_write, false)), plans);
-            assert_eq!(rounds.map(|round| plan(round, last_write, true)), [Plan::Always; 3]);
-        }
-    }
 }

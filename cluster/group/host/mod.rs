@@ -13,7 +13,9 @@
 //! | `serve_copy` | responds to those nodes |
 //! | `reclaim` | returning the store's free space to the disk |
 //! | `housekeeping` | checkpoints, flushes and maintenance of the store |
+//! | `checkpoint_plan` | when a checkpoint is due |
 
+mod checkpoint_plan;
 pub(super) mod copy;
 mod health;
 pub(super) mod housekeeping;

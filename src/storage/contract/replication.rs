@@ -124,6 +124,11 @@ pub trait Caches {
     /// About how much memory the changes take that a checkpoint would write.
     fn memtable_bytes(&self) -> u64;
 
+    /// About how many streams have changed since the last checkpoint. Each costs the next one a page, and a replay a read.
+    fn changed_streams(&self) -> u64 {
+        0
+    }
+
     /// Frees the memtable by writing it to the file, without making it durable. Returns `false` if the file is busy or the
     /// disk has no room.
     fn flush(&self) -> Result<bool, StorageError>;

@@ -8,7 +8,7 @@ pub(crate) const MAX_ROW_BYTES: usize = 128 * 1024 - 256;
 pub(crate) const SMALL_ROW_BYTES: usize = MAX_ROW_BYTES / 2;
 
 /// When a store's active memtable reaches this size, the batch that filled it also flushes it.
-pub(crate) const MAX_MEMTABLE_BYTES: u64 = 32 << 20;
+pub(crate) const MAX_MEMTABLE_BYTES: u64 = 64 << 20;
 
 /// A divisible batch goes into the memtable whenever it has changed this many bytes of entries.
 pub(crate) const MAX_PART_BYTES: u64 = 1 << 20;

@@ -32,6 +32,21 @@ impl MemtableBudget {
         self.used_bytes.load(Ordering::Relaxed)
     }
 
+    /// The limit.
+    pub fn limit_bytes(&self) -> u64 {
+        self.limit_bytes
+    }
+
+    /// How many stores share it, and at least 1.
+    pub fn stores(&self) -> u64 {
+        self.stores.load(Ordering::Relaxed).max(1)
+    }
+
+    /// Whether the batches of a store with memtables of this size will soon have to wait for a flush.
+    pub fn is_nearly_exhausted(&self, memtable_bytes: u64) -> bool {
+        memtable_bytes >= MAX_MEMTABLE_BYTES || self.used_bytes() >= self.limit_bytes / 8 * 7
+    }
+
     /// Whether the owner should [flush](crate::contract::Caches::flush) a memtable of this size.
     pub fn is_flush_due(&self, memtable_bytes: u64) -> bool {
         memtable_bytes >= MAX_MEMTABLE_BYTES / 2
@@ -41,7 +56,7 @@ impl MemtableBudget {
     /// Small memtables are exempt, so that a quiet store does not wait for the disk because of a busy one. Together they
     /// have at most a quarter of the budget.
     fn is_worth_flushing(&self, memtable_bytes: u64) -> bool {
-        memtable_bytes > self.limit_bytes / 4 / self.stores.load(Ordering::Relaxed).max(1)
+        memtable_bytes > self.limit_bytes / 4 / self.stores()
     }
 }
 

@@ -36,7 +36,7 @@ async fn idle_journal_purges_log_up_to_checkpoint() {
         for _ in 0..20 {
             replica.writer.write(&vec![0_u8; 10_000]).await.unwrap();
         }
-        replica.checkpointer.checkpoint(true).await.unwrap();
+        replica.checkpointer.checkpoint().await.unwrap();
     };
     fill().await;
     let durable = replica.handle.log.bounds().1;
@@ -47,7 +47,7 @@ async fn idle_journal_purges_log_up_to_checkpoint() {
     let purged = async {
         while replica.handle.log.bounds().0 == 0 {
             journal.rest_if_quiet();
-            replica.checkpointer.checkpoint(true).await.unwrap();
+            replica.checkpointer.checkpoint().await.unwrap();
             sleep(Duration::from_millis(10)).await;
         }
     };
@@ -66,7 +66,7 @@ async fn purge_until_on_idle_replica_after_snapshot() {
     sent.await.unwrap();
     soon(async {
         while !leader.checkpointer.purge_until(2) {
-            leader.checkpointer.checkpoint(true).await.unwrap();
+            leader.checkpointer.checkpoint().await.unwrap();
             sleep(Duration::from_millis(10)).await;
         }
     })

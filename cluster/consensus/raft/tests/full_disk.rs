@@ -134,7 +134,7 @@ async fn apply_continues_when_full_disk_blocks_checkpoint() {
     let machine = Counter::default();
     let is_full = Arc::clone(&machine.is_full);
     let replica = open_alone(&dir, machine).await;
-    replica.checkpointer.checkpoint(true).await.unwrap();
+    replica.checkpointer.checkpoint().await.unwrap();
     // Not from the status: openraft responds to a write before it updates its metrics.
     let durable = replica.machine.position().unwrap().index();
     is_full.store(true, Ordering::SeqCst);

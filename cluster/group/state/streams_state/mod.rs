@@ -134,6 +134,10 @@ impl StreamsState {
         }
     }
 
+    pub(crate) fn budget(&self) -> Option<&MemtableBudget> {
+        self.memtables.as_deref()
+    }
+
     /// Sets what is raised when the group's leader has new work.
     pub(crate) fn set_triggers(&self, triggers: Triggers) {
         // A replica belongs to one group, so a second call would set the same.

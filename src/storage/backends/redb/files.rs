@@ -6,7 +6,9 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use ::redb::StorageBackend;
 use ::redb::backends::FileBackend;
@@ -40,6 +42,11 @@ pub trait StoreFiles: Debug + Send + Sync + 'static {
 
     /// Free space on the file system of a directory, in bytes.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
+
+    /// How long the disk has been busy with [`SparseFile::sync_range`] so far, for all files. Zero if that is not measured.
+    fn sync_time(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// A file whose unused parts need no disk space.
@@ -73,6 +80,9 @@ pub trait SparseFile: Debug + Send + Sync {
 
 /// Held while a range is synced or read ahead. So the disk's queue stays short, however many stores and copies are at work.
 static DISK_TURN: Mutex<()> = Mutex::new(());
+
+/// The sum of the turns that were spent on syncs.
+static SYNC_MICROS: AtomicU64 = AtomicU64::new(0);
 
 impl SparseFile for File {
     fn disk_bytes(&self) -> io::Result<u64> {
@@ -126,7 +136,10 @@ impl SparseFile for File {
             return Ok(());
         };
         let _turn = DISK_TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        mapping.flush()
+        let began = Instant::now();
+        mapping.flush()?;
+        SYNC_MICROS.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
+        Ok(())
     }
 
     #[cfg(target_os = "linux")]
@@ -225,6 +238,10 @@ impl StoreFiles for RealFiles {
             }
         }
         super::space::free_bytes(Path::new("."))
+    }
+
+    fn sync_time(&self) -> Duration {
+        Duration::from_micros(SYNC_MICROS.load(Ordering::Relaxed))
     }
 }
 

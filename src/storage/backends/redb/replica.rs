@@ -164,6 +164,10 @@ impl Caches for RedbStorage {
         self.store.memtable_bytes()
     }
 
+    fn changed_streams(&self) -> u64 {
+        self.store.changed_streams()
+    }
+
     fn flush(&self) -> Result<bool, StorageError> {
         self.store.flush_in_background(Extent::All)
     }

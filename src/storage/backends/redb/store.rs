@@ -151,6 +151,8 @@ struct Layers {
     immutable: Option<ImmutableMemtable>,
     /// Payload in commits that are not durable yet.
     lazy_bytes: u64,
+    /// The records in those commits.
+    lazy_streams: u64,
     share: Option<BudgetShare>,
     /// Used in views when there is no immutable memtable.
     empty: Arc<Memtable>,
@@ -497,6 +499,14 @@ impl Store {
         self.memtable_bytes.load(Ordering::Relaxed)
     }
 
+    /// See [`crate::contract::Caches::changed_streams`].
+    pub(super) fn changed_streams(&self) -> u64 {
+        let layers = self.layers();
+        let immutable = layers.immutable.as_ref();
+        let being_written = immutable.map_or(0, |immutable| immutable.memtable.streams.len());
+        layers.lazy_streams + (being_written + layers.active.streams.len()) as u64
+    }
+
     /// Waits until no other thread writes to the file.
     pub(super) fn lock_file(&self) -> Result<RwLockWriteGuard<'_, File>, StorageError> {
         let mut file = self.file.write().map_err(|_| StorageError::panicked())?;
@@ -554,10 +564,13 @@ impl Store {
         let mut layers = self.layers();
         layers.immutable = None;
         self.publish_size(&mut layers);
-        layers.lazy_bytes = match end {
-            End::Lazy => layers.lazy_bytes + memtable.payload_bytes(),
-            End::Durable | End::Checkpoint => 0,
-        };
+        if end == End::Lazy {
+            layers.lazy_bytes += memtable.payload_bytes();
+            layers.lazy_streams += memtable.streams.len() as u64;
+        } else {
+            layers.lazy_bytes = 0;
+            layers.lazy_streams = 0;
+        }
         Ok(())
     }
 }
