@@ -103,6 +103,12 @@ impl Admin {
             if let Some(warning) = warning(node, &trouble, &report) {
                 warnings.push(warning);
             }
+            if report.disk_limit_age_ms.is_some() {
+                warnings.push(format!(
+                    "the disk of node {node} has too few operations per second for the load, so new streams get 429 at times. \
+                     Give the volumes more IOPS, or add nodes"
+                ));
+            }
             nodes.push(NodeHealth::new(node, report));
         }
         (nodes, warnings)

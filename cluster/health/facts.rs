@@ -119,13 +119,17 @@ pub(crate) struct PeerReport {
     /// This node's outages, as it has seen them. A node does not remember its own crashes.
     pub(super) outages: RecentFailures,
     pub(super) service: Service,
+    /// How long ago its disk was at its limit.
+    pub(super) disk_limit_age: Option<Duration>,
 }
 
 impl PeerReport {
     /// Reads the response to a ping from the node `asker`.
     pub(crate) fn new(hello: &pb::HelloReply, asker: u64) -> Self {
+        let disk_limit_age_ms = hello.health.as_ref().and_then(|health| health.disk_limit_age_ms);
         let mut report = Self {
             service: Service::of(hello),
+            disk_limit_age: disk_limit_age_ms.map(Duration::from_millis),
             ..Self::default()
         };
         if hello.asker_is_silent {

@@ -9,6 +9,7 @@
 //! | `links` | what pings show about the other nodes |
 //! | `failures` | recent failures, and the probation that they cost |
 //! | `overload` | a sickness that follows the leadership |
+//! | `disk_limit` | a disk with too few operations for the load, which is no sickness |
 //! | `tests` | the table of cases |
 //!
 //! `control/monitor` collects the facts, and `control/handover` acts on the diagnosis.
@@ -20,6 +21,7 @@
 
 mod delays;
 mod diagnosis;
+mod disk_limit;
 mod facts;
 mod failures;
 mod judge;
@@ -39,6 +41,7 @@ use weir_proto::control as pb;
 pub(crate) use self::delays::{Delays, Meters};
 use self::diagnosis::Service;
 pub(crate) use self::diagnosis::{Cause, Diagnosis, Fitness, Status};
+pub(crate) use self::disk_limit::{DiskLimits, StoreLoad};
 use self::facts::Facts;
 pub(crate) use self::facts::{LocalFacts, PeerReport, ReplicaState};
 use self::failures::Failures;
@@ -57,6 +60,7 @@ pub(crate) struct HealthState {
     /// Read for every request.
     is_stalled: AtomicBool,
     is_cut_off: AtomicBool,
+    pub(crate) disk_limits: DiskLimits,
 }
 
 #[derive(Default)]
@@ -132,6 +136,9 @@ impl HealthState {
 
     pub(crate) fn note_ping(&self, ping: &Ping) {
         self.inner.lock().links.note_ping(ping);
+        if let Some(age) = ping.response.as_ref().and_then(|(_, report)| report.disk_limit_age) {
+            self.disk_limits.note(ping.node, age);
+        }
     }
 
     /// Ends a round of pings to all other nodes. `delays` are this node's own from when it began, as the others' are from then.
@@ -226,6 +233,7 @@ impl HealthState {
             progress: inner.has_pinged.then(progress),
             refuses_entries: inner.facts.local.refuses_entries,
             service: Some(diagnosis.service as u32),
+            disk_limit_age_ms: self.disk_limits.age(inner.facts.local.node).map(delays::millis),
         }
     }
 }

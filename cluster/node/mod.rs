@@ -17,6 +17,7 @@
 //! | `meta_replica` | Opens the replica of the meta group |
 //! | `memory` | Divides the node's memory among caches and queues |
 //! | `flush` | Flushes memtables in the background |
+//! | `disk_load` | Measures whether the disk keeps up with the stores |
 //! | `tasks` | Background tasks |
 //! | `announce` | Reports the node's addresses to the cluster |
 //! | `force_new_cluster` | A recovery with this node alone, at its start |
@@ -26,6 +27,7 @@ mod announce;
 mod attempts;
 mod bootstrap;
 mod data_directory;
+mod disk_load;
 mod dispatch;
 mod flush;
 mod force_new_cluster;

@@ -15,6 +15,7 @@ use weir_storage::MemtableBudget;
 use super::attempts::Attempts;
 use super::bootstrap::{bootstrap_cluster, check_restored_auth, complete_restored, describe_node, wait_for_state};
 use super::data_directory::DataDirectory;
+use super::disk_load::watch_disk_load;
 use super::dispatch::MemberParts;
 use super::flush::flush_memtables;
 use super::force_new_cluster::ForceMarker;
@@ -390,6 +391,8 @@ impl Opening {
             .watch_refusals(move || weak_manager.upgrade().is_some_and(|manager| manager.lacks_space()));
         let flush = flush_memtables(Arc::clone(&manager), Arc::clone(&self.flush_requested));
         self.until_stopped().spawn_critical("flush", flush);
+        let disk_load = watch_disk_load(Arc::clone(&manager));
+        self.until_stopped().spawn_critical("disk load", disk_load);
         let streams = Arc::new(ClusterStreams::new(Router::new(routing, Arc::clone(&manager))));
         let survey = Arc::new(Survey::new(Arc::clone(&peers.peers), Arc::clone(time), member.node.0));
         let copier = Copier::new(

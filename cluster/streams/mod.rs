@@ -28,6 +28,7 @@ use weir_consensus::peer::{MemoryPermit, Status};
 use weir_proto::entry as pb;
 use weir_protocol::api::HeldRead;
 use weir_protocol::import::{Imported, Part};
+use weir_protocol::reason::FaultReason;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
@@ -166,7 +167,7 @@ impl ClusterStreams {
             context.require(Feature::MessageLengths).map_err(CreateError::from)?;
         }
         if options.precondition.incarnation.is_none()
-            && let Err(refusal) = self.quotas.admit(name, Adds::Stream).await
+            && let Err(refusal) = self.admit_stream(name).await
         {
             return Box::pin(self.confirm_only(client, name, create, options, refusal)).await;
         }
@@ -178,6 +179,18 @@ impl ClusterStreams {
         }
         let create = command::Create::new(name.clone(), create);
         self.router.create(client, name, create, options).await
+    }
+
+    /// Whether the disks and the quotas allow another stream.
+    async fn admit_stream(&self, name: &StreamName) -> Result<(), Fault> {
+        if self
+            .router
+            .group(name)
+            .is_ok_and(|group| group.leader.refuses_streams())
+        {
+            return Err(FaultReason::DiskLimit.fault());
+        }
+        self.quotas.admit(name, Adds::Stream).await
     }
 
     pub(crate) fn append(

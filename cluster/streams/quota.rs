@@ -191,7 +191,7 @@ impl Quotas {
 }
 
 impl ClusterStreams {
-    /// A create beyond a quota. It can still confirm an existing stream, which frameworks do before they read.
+    /// A create beyond a quota, or beyond a disk's limit. It can still confirm an existing stream, which frameworks do before they read.
     pub(crate) async fn confirm_only(
         &self,
         client: &Client,

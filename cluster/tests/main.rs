@@ -17,6 +17,8 @@ mod dead_nodes;
 #[cfg(test)]
 mod deliveries;
 #[cfg(test)]
+mod disk_limit;
+#[cfg(test)]
 mod durations;
 #[cfg(test)]
 mod ending;

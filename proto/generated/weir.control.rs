@@ -223,6 +223,9 @@ pub struct HealthReport {
     /// How well it can serve clients, from 0 (not at all) to 3 (with all its replicas). Absent from older programs.
     #[prost(uint32, optional, tag = "9")]
     pub service: ::core::option::Option<u32>,
+    /// How long ago its disk was at its limit of operations, if that was lately.
+    #[prost(uint64, optional, tag = "10")]
+    pub disk_limit_age_ms: ::core::option::Option<u64>,
 }
 /// What the asking node needs to judge itself.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -57,6 +57,8 @@ with_texts! {
         MarkerChanged = "another node is replacing the bucket's ownership marker",
         /// It is too early to know that this cluster alone owns the bucket.
         Unannounced = "deletes are delayed until any copy of this cluster that uses the same bucket has had time to announce itself",
+        /// The group takes no new streams, so that its running ones can go on.
+        DiskLimit = "a disk is at its limit of operations per second, so no new stream was created; retry in a moment",
         /// A scan has reached [`crate::usage::MAX_SCANNED_STREAMS`]. A retry does not help.
         TooManyStreams = "this request would have to read more than 100,000 streams: choose a longer prefix",
     }

@@ -30,6 +30,7 @@ HEALTHY: dict[str, Value] = {
     IS_HEALTHY: 1,
     UNFINISHED_SYNC: 0.004,
     "weir_refuses_writes": 0,
+    "weir_disk_at_limit": 0,
     "weir_disk_free_bytes": lambda minute: 50 * GB - minute * 10**6,
     'weir_cluster_nodes{state="active"}': 3,
     "weir_cluster_groups": 1,
@@ -260,6 +261,11 @@ def groups() -> Iterator[Case]:
         "WeirReplicasFitNowhere", 20, "no node of {job} has room for the replicas that 2 of its groups need"
     )
     yield Case("replicas fit once another move has ended").set(without_room, 1, end=15)
+
+    case = Case("a disk has too few operations").set("weir_disk_at_limit", 1, "weir-1")
+    summary = "the disk of weir-1 has too few operations per second for the load"
+    yield case.fires("WeirDiskAtLimit", 12, summary, instance="weir-1")
+    yield Case("a disk is at its limit for a moment").set("weir_disk_at_limit", 1, "weir-1", 10, 11)
 
     case = Case("a copy keeps starting over").set(restarts, 3, "weir-1")
     summary = "the copy of a replica to weir-1 has started over 3 times"

@@ -38,6 +38,12 @@ impl LeaderTracker {
         }
     }
 
+    /// Whether the leader's disk is too busy for further streams.
+    pub(crate) fn refuses_streams(&self) -> bool {
+        let limits = &self.host.context.health.disk_limits;
+        self.current().is_some_and(|(_, node)| limits.refuses_streams(node))
+    }
+
     pub(crate) async fn until_outage(&self) -> Fault {
         let began = Instant::now();
         loop {

@@ -260,6 +260,15 @@ groups:
           action: "Every append waits for a majority of such writes. At more than a second leaders change."
           runbook_url: src/docs/runbook.md#weirslowdisk
 
+      - alert: WeirDiskAtLimit
+        expr: weir_disk_at_limit == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "the disk of {{ $labels.instance }} has too few operations per second for the load"
+          action: "New streams get 429 at times, so that running ones go on. Give the volumes more IOPS, or add nodes."
+          runbook_url: src/docs/runbook.md#weirdiskatlimit
+
       - alert: WeirReplicaLags
         expr: max by (namespace, job, group) (weir_group_worst_lag) > 50000
         for: 10m

@@ -88,6 +88,9 @@ impl From<OverBudget> for Problem {
 impl From<Fault> for Problem {
     fn from(fault: Fault) -> Self {
         match fault {
+            Fault::Unavailable(cause) if FaultReason::DiskLimit.caused(&fault) => {
+                Self::new(Code::Overloaded, cause).because(Reason::Queue).retry_later()
+            }
             Fault::Unavailable(cause) => Self::new(Code::Unavailable, cause).retry_later(),
             Fault::Overloaded => Self::new(Code::Overloaded, "nothing was changed; retry in a moment")
                 .because(Reason::Queue)

@@ -550,6 +550,7 @@ mod tests {
             "weir_subscription_leases_expired_total",
             "weir_subscription_steps_failing",
             "weir_subscription_wakes_total",
+            "weir_disk_at_limit",
             "weir_disk_free_bytes",
             "weir_ready",
             "weir_split_failed",

@@ -1,0 +1,106 @@
+//! Measures whether the disk keeps up with the stores. `health/disk_limit` decides, and says what follows.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use weir_consensus::raft::rest;
+
+use crate::health::StoreLoad;
+use crate::limits::HOUSEKEEPING_INTERVAL;
+use crate::replicas::ReplicaManager;
+
+const AT_LIMIT: &str = "weir_disk_at_limit";
+const SYNC_MILLISECONDS: &str = "weir_store_sync_milliseconds_total";
+
+/// Memtables fill within a second, so a busy disk is watched more closely than that.
+const BUSY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The time over which the disk's busy share is measured.
+const WINDOW: Duration = Duration::from_secs(2);
+
+/// Runs forever.
+pub(super) async fn watch_disk_load(manager: Arc<ReplicaManager>) {
+    metrics::describe_gauge!(
+        AT_LIMIT,
+        "1 if the disk has had too few operations for the load in the last minute"
+    );
+    metrics::describe_counter!(
+        SYNC_MILLISECONDS,
+        "time in which the disk has written the stores' pages"
+    );
+    let context = manager.context();
+    let limits = &context.health.disk_limits;
+    let mut sync_times = SyncTimes::default();
+    loop {
+        let sync_time = manager.options().files.sync_time();
+        let load = store_load(&manager, sync_times.busy_share(sync_time));
+        if load.is_at_disk_limit() {
+            if limits.age(context.node).is_none() {
+                tracing::warn!(
+                    changed_streams = load.changed_streams,
+                    "the disk has too few operations per second for the load: new streams are refused while it is behind"
+                );
+            }
+            limits.note(context.node, Duration::ZERO);
+        }
+        metrics::gauge!(AT_LIMIT).set(f64::from(limits.age(context.node).is_some()));
+        metrics::counter!(SYNC_MILLISECONDS).absolute(sync_time.as_millis() as u64);
+        if load.busy_share > 0.0 {
+            sleep(BUSY_INTERVAL).await;
+        } else {
+            rest(HOUSEKEEPING_INTERVAL).await;
+        }
+    }
+}
+
+fn store_load(manager: &ReplicaManager, busy_share: f64) -> StoreLoad {
+    let mut largest_bytes = 0;
+    let mut changed_streams = 0;
+    for local in manager.groups().iter().filter_map(|group| group.host.local()) {
+        local.machine.with_replica_store(|store| {
+            largest_bytes = store.memtable_bytes().max(largest_bytes);
+            changed_streams += store.changed_streams();
+        });
+    }
+    StoreLoad {
+        is_memory_full: manager.options().memtables.is_nearly_exhausted(largest_bytes),
+        changed_streams,
+        busy_share,
+    }
+}
+
+/// Recent readings of the stores' total time in syncs, the oldest first.
+#[derive(Default)]
+struct SyncTimes(VecDeque<(Instant, Duration)>);
+
+impl SyncTimes {
+    /// Adds a reading, and returns by how much it has grown within the window, as a part of that.
+    fn busy_share(&mut self, sync_time: Duration) -> f64 {
+        self.0.push_back((Instant::now(), sync_time));
+        while self.0.get(1).is_some_and(|(at, _)| at.elapsed() >= WINDOW) {
+            self.0.pop_front();
+        }
+        let (at, earlier) = self.0[0];
+        sync_time
+            .saturating_sub(earlier)
+            .div_duration_f64(at.elapsed().max(WINDOW))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn busy_share_is_that_of_the_last_two_seconds() {
+        let mut times = SyncTimes::default();
+        let mut shares = Vec::new();
+        for total_ms in [7000, 8000, 9000, 9500, 9500, 9500] {
+            shares.push(times.busy_share(Duration::from_millis(total_ms)));
+            sleep(Duration::from_secs(1)).await;
+        }
+        assert_eq!(shares, [0.0, 0.5, 1.0, 0.75, 0.25, 0.0]);
+    }
+}

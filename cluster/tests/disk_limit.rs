@@ -1,0 +1,119 @@
+//! A disk with too few operations for the load.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use redb::StorageBackend;
+use weir_cluster::{MemoryBudget, Node};
+use weir_protocol::CreateError;
+use weir_protocol::reason::FaultReason;
+use weir_storage::{RealFiles, StoreFiles};
+use weir_test_kit::wait::eventually_async;
+
+use crate::support::{append, create_text, name, places, until_led};
+
+/// The memtables get a sixteenth of this.
+const MEMORY_BYTES: u64 = 128 << 20;
+
+/// A disk that is always busy with the stores. While it is behind, no memtable can be written.
+#[derive(Debug)]
+struct BusyDisk {
+    began: Instant,
+    is_behind: AtomicBool,
+}
+
+impl StoreFiles for BusyDisk {
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        RealFiles.exists(path)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+        RealFiles.open(path)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        RealFiles.remove(path)
+    }
+
+    fn sync(&self, path: &Path) -> io::Result<()> {
+        RealFiles.sync(path)
+    }
+
+    fn replace(&self, from: &Path, to: &Path) -> io::Result<()> {
+        RealFiles.replace(from, to)
+    }
+
+    fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
+        if self.is_behind.load(Ordering::SeqCst) {
+            return Ok(0);
+        }
+        RealFiles.free_bytes(dir)
+    }
+
+    fn sync_time(&self) -> Duration {
+        self.began.elapsed()
+    }
+}
+
+async fn refuses_streams(node: &Node) -> bool {
+    let stream = name(&uuid::Uuid::new_v4().to_string());
+    let Err(error) = node.streams().create(&stream, create_text()).await else {
+        return false;
+    };
+    assert_eq!(error, CreateError::Fault(FaultReason::DiskLimit.fault()));
+    true
+}
+
+fn disk_warnings(node: &Node) -> usize {
+    let warnings = node.admin().health().warnings;
+    warnings.iter().filter(|text| text.contains("IOPS")).count()
+}
+
+/// Only one of the nodes has the group, so the others know of its disk from their pings.
+#[tokio::test(flavor = "multi_thread")]
+async fn new_streams_are_refused_at_the_limit_and_running_ones_go_on() {
+    let disk = Arc::new(BusyDisk {
+        began: Instant::now(),
+        is_behind: AtomicBool::new(false),
+    });
+    let (mut places, addresses) = places(3).await;
+    let opened = places.iter_mut().map(|place| async {
+        let mut options = place.options(|options| options.nodes.clone_from(&addresses)).await;
+        options.groups = 1;
+        options.replication_factor = 1;
+        options.platform.files = Arc::clone(&disk) as Arc<dyn StoreFiles>;
+        let setup = options.with_memory(MemoryBudget::new(MEMORY_BYTES));
+        Node::open(setup).await.unwrap()
+    });
+    let nodes = join_all(opened).await;
+    until_led(&nodes[0]).await;
+    let streams = nodes[0].streams();
+
+    disk.is_behind.store(true, Ordering::SeqCst);
+    let running = Vec::from_iter((0..1100).map(|number| name(&format!("running/{number}"))));
+    for some in running.chunks(100) {
+        let created = join_all(some.iter().map(|stream| streams.create(stream, create_text()))).await;
+        assert!(created.iter().all(Result::is_ok));
+    }
+    assert!(!refuses_streams(&nodes[0]).await, "the memtables have room");
+    for _ in 0..32 {
+        append(&nodes[0], "running/0", &"x".repeat(256 << 10)).await;
+    }
+
+    for node in &nodes {
+        eventually_async("new streams are refused", || refuses_streams(node)).await;
+        append(node, "running/1", "token").await;
+        node.streams().create(&running[1], create_text()).await.unwrap();
+    }
+    nodes[0].admin().status().await;
+    assert_eq!(disk_warnings(&nodes[0]), 1);
+
+    disk.is_behind.store(false, Ordering::SeqCst);
+    for node in &nodes {
+        eventually_async("new streams are accepted", || async { !refuses_streams(node).await }).await;
+    }
+}
