@@ -288,15 +288,22 @@ async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_that_meets_a_quota_goes_to_another_node() {
     let (cluster, mut nodes) = Cluster::start(5).await;
-    let admin = nodes[0].admin();
-    let dead = (1..5).rfind(|node| admin.nodes()[*node].replicas > 0).unwrap();
+    let dead = (1..5)
+        .rfind(|node| nodes[0].admin().nodes()[*node].replicas > 0)
+        .unwrap();
     cluster.quota.is_set.store(true, Ordering::Relaxed);
     nodes.remove(dead).close().await.unwrap();
     let mut options = RepairOptions::default();
     options.replace_after = Duration::from_secs(3);
     nodes.iter().for_each(|node| node.configure_repairs(options));
-    eventually_async("the replica has moved", || async { admin.nodes()[dead].replicas == 0 }).await;
-    assert!(cluster.quota.groups_dir.get().is_some());
+    eventually_async("a copy meets the quota", || async {
+        cluster.quota.groups_dir.get().is_some()
+    })
+    .await;
+    eventually_async("another node has the whole store", || async {
+        hosts(&nodes).filter(|node| extent(node).1 >= 8 * MIB).count() == 3
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -248,7 +248,10 @@ fn erasure_waits_for_running_backup() {
     let id = status(&cluster, node)["cluster"].as_str().unwrap().to_owned();
     weir_cluster::verify_group(backup.path(), &id, 1, |_| {}).unwrap();
     follow(&cluster, node, &Printed::find(&begun, "weir cluster erase")).unwrap();
-    assert!(s3.keys("tier").is_empty());
+    // The folder 0 may still have the nonce with which the nodes have checked the bucket.
+    let mut objects = s3.keys("tier");
+    objects.retain(|key| !key.contains("/0/"));
+    assert_eq!(objects, [].into());
     eventually("nothing waits", || {
         status(&cluster, other)["waits"] == serde_json::json!([])
     });
