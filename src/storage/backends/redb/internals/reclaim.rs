@@ -23,7 +23,7 @@ use crate::types::error::StorageError;
 /// How long a free page must stay unused before it is returned.
 pub(in crate::backends::redb) const GRACE: Duration = Duration::from_secs(60);
 
-/// How often a store is measured. Longer than the time between the checkpoints of a busy one.
+/// How often a store is measured.
 pub(in crate::backends::redb) const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A pass must gain this many bytes and, unless the disk is nearly full, the live bytes divided by [`MIN_GAIN_DIVISOR`].
@@ -83,7 +83,7 @@ impl Store {
         progress.measured_at = Some(now);
         // A durable commit would include a dirty one, which only the owner's checkpoint may make durable.
         let may_commit = !file.is_dirty && self.space()?.headroom() != Headroom::None;
-        // While writes trickle in, the owner's checkpoints are rarer than measurements.
+        // While writes go on, the owner's checkpoints may be rarer than measurements.
         let is_idle = progress.checkpoints == file.checkpoints && self.memtable_bytes() == 0;
         progress.checkpoints = file.checkpoints;
         let has_pending_frees = measure(&open)?.is_none_or(|allocator| allocator.has_pending_frees);
