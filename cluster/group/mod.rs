@@ -84,7 +84,7 @@ pub(crate) use scope::Scope;
 pub(crate) use state::cascades::Cascades;
 pub(crate) use state::staging::rebuild_file;
 pub(crate) use state::store_kind::StoreKind;
-pub(crate) use state::streams_state::{Replies, StreamsState};
+pub(crate) use state::streams_state::{Prefetcher, Replies, StreamsState};
 pub(crate) use state::watch::Watchers;
 
 /// The parts of one group. Each uses only those before it.

@@ -34,7 +34,7 @@ use crate::control::{Discovery, DiskError, Locator, Member, NodeDescription, Spl
 use crate::copy::Copier;
 use crate::disk::DiskSpace;
 use crate::erasure::Eraser;
-use crate::group::{ColdTier, NodeContext, Routing, RoutingTable};
+use crate::group::{ColdTier, NodeContext, Prefetcher, Routing, RoutingTable};
 use crate::history::{Standing, run_id};
 use crate::lease::Leases;
 use crate::recovery::{Recoverer, superseded_at_start};
@@ -610,6 +610,7 @@ fn store_options(
         dir: data_dir.dir.join(GROUPS_DIR),
         cache_bytes: options.cache_bytes,
         memtables: MemtableBudget::new(memory.memtable_bytes(), move || flush_requested.notify_one()),
+        prefetcher: Prefetcher::new(),
         settings: RaftSettings {
             heartbeat: options.heartbeat,
             election_timeout: options.election_timeout,

@@ -29,7 +29,9 @@ use super::first_election::first_election;
 use super::inclusion::{Inclusion, inclusion};
 use super::recovered::{KeptReplicas, awaits_parent, follow_recovery};
 use crate::disk::{JOURNAL_DIR, StoreFile, is_log_lost};
-use crate::group::{Group, HealthIssue, LocalReplica, NodeContext, Offline, RoutingTable, StoreKind, StreamsState};
+use crate::group::{
+    Group, HealthIssue, LocalReplica, NodeContext, Offline, Prefetcher, RoutingTable, StoreKind, StreamsState,
+};
 
 /// How long to wait until the journal has removed a replica's log, before its files are deleted.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,6 +72,7 @@ pub(crate) struct StoreOptions {
     /// Shared by all stores.
     pub(crate) cache_bytes: usize,
     pub(crate) memtables: Arc<MemtableBudget>,
+    pub(crate) prefetcher: Prefetcher,
     pub(crate) settings: RaftSettings,
     pub(crate) keep_log_bytes: u64,
     pub(crate) versions: Versions,
@@ -640,6 +643,7 @@ fn open_machine(
     };
     let opened = StreamsState::open(store, kind, watchers).and_then(|machine| machine.with_versions(options.versions));
     let opened = opened.map(|machine| machine.with_budget(Arc::clone(&options.memtables)));
+    let opened = opened.map(|machine| machine.with_prefetcher(options.prefetcher.clone()));
     opened.map_err(|source| HostError::State {
         path: dir.to_owned(),
         source,

@@ -49,6 +49,8 @@ mod partition;
 #[cfg(test)]
 mod preconditions;
 #[cfg(test)]
+mod prefetch;
+#[cfg(test)]
 mod recovery;
 mod serving;
 #[cfg(test)]
@@ -69,6 +71,8 @@ mod streams_during_wakes;
 mod subscriptions;
 #[cfg(test)]
 mod support;
+#[cfg(test)]
+mod system_calls;
 #[cfg(test)]
 mod wire;
 #[cfg(test)]

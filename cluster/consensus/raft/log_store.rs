@@ -5,8 +5,8 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt as _, stream};
@@ -29,6 +29,7 @@ use super::invariants::Invariants;
 use super::large_entries::LargeEntries;
 use super::log_damage::LogDamage;
 use super::needs::Needs;
+use super::replicated_state::ReplicatedState;
 use super::types::{Entry, LeaderId, LogId, Member, Membership, TypeConfig, Vote};
 use super::vote_and_commit::VoteAndCommit;
 use crate::blocking::blocking;
@@ -65,6 +66,8 @@ pub(super) struct LogStore {
     large_entries: Arc<LargeEntries>,
     pub(super) needs: Arc<Needs>,
     pub(super) copy_notices: Arc<CopyNotices>,
+    /// The state to which the entries will be applied.
+    state: Arc<OnceLock<Weak<dyn ReplicatedState>>>,
 }
 
 impl LogStore {
@@ -74,6 +77,7 @@ impl LogStore {
             history: Arc::new(History::open(Arc::clone(&journal), key)),
             needs: Arc::new(Needs::new(begin)),
             copy_notices: Arc::default(),
+            state: Arc::default(),
             journal,
             key,
             omits_commands: Arc::default(),
@@ -83,6 +87,22 @@ impl LogStore {
             backlog: Arc::default(),
             damage: Arc::default(),
             large_entries: Arc::default(),
+        }
+    }
+
+    /// Has this state prepare for the entries that are appended from now on.
+    pub(super) fn prefetch_for(&self, state: &Arc<dyn ReplicatedState>) {
+        // A log has one state.
+        let _ = self.state.set(Arc::downgrade(state));
+    }
+
+    /// See [`ReplicatedState::prefetch`].
+    pub(super) fn prefetch(&self, entries: &[Entry]) {
+        if let Some(state) = self.state.get().and_then(Weak::upgrade) {
+            state.prefetch(&mut entries.iter().filter_map(|entry| match &entry.payload {
+                EntryPayload::Normal(command) => encode::body_of(command),
+                _ => None,
+            }));
         }
     }
 
@@ -466,6 +486,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         self.invariants.may_continue()?;
+        let entries = Vec::from_iter(entries);
+        self.prefetch(&entries);
         let entry = |entry: Entry| weir_journal::Entry {
             id: journal_id(&entry.log_id),
             payload: encode::payload_to_bytes(entry.payload),

@@ -66,6 +66,10 @@ pub trait ReplicatedState: Send + Sync + 'static {
         Ok(true)
     }
 
+    /// Announces the commands of entries that will probably be applied soon, so that their data can be read from the disk
+    /// meanwhile. Must not block, and may be called during other calls.
+    fn prefetch(self: Arc<Self>, _commands: &mut dyn Iterator<Item = Bytes>) {}
+
     /// Applies committed entries in order. `position` is the position after the last of them. Need not be durable.
     fn apply(&self, entries: Vec<LogEntry>, position: Position) -> io::Result<Vec<ApplyResult>>;
 

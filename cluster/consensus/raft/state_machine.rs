@@ -137,6 +137,7 @@ impl StateMachine {
         let position = machine.position()?;
         log.history().note_committed(position.log_id);
         log.invariants.note_durable(position.index());
+        log.prefetch_for(&machine);
         Ok(Self {
             comparisons: Arc::default(),
             machine,
@@ -175,6 +176,7 @@ impl StateMachine {
             if entries.is_empty() {
                 return Ok(());
             }
+            self.log.prefetch(&entries);
             let mut chunk = Chunk::default();
             for entry in entries {
                 self.add(&mut chunk, entry, None)?;

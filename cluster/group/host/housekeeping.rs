@@ -163,6 +163,8 @@ impl Host {
 
     /// Refuses a command of housekeeping that would meet damage in a group's only replica. Once it is in the log, it would stop
     /// the node at every start. With other replicas, it only takes the damaged one offline for its repair.
+    ///
+    /// An expiry is always rehearsed. That reads its many records now, when no write has to wait for them.
     pub(crate) async fn rehearse(&self, command: &Command) -> Result<(), Fault> {
         let is_housekeeping = matches!(
             command,
@@ -174,7 +176,9 @@ impl Host {
                 | Command::Bucket(_)
                 | Command::Split(_)
         );
-        if !is_housekeeping || self.may_go_offline() {
+        let must_be_intact = is_housekeeping && !self.may_go_offline();
+        let reads_much = matches!(command, Command::Expire(expire) if expire.limit > 0);
+        if !must_be_intact && !reads_much {
             return Ok(());
         }
         // More streams may have expired by the time that the command is applied.
@@ -183,7 +187,7 @@ impl Host {
         let command = command.clone();
         // Boxed, as every write's future would otherwise have its size.
         match Box::pin(self.read_replica_store(move |store| store.rehearse(at, command))).await {
-            Err(damage @ Fault::Damaged { .. }) => Err(damage),
+            Err(damage @ Fault::Damaged { .. }) if must_be_intact => Err(damage),
             // Applying the command reports any other failure.
             _ => Ok(()),
         }

@@ -124,6 +124,16 @@ pub trait Caches {
     /// About how much memory the changes take that a checkpoint would write.
     fn memtable_bytes(&self) -> u64;
 
+    /// Whether a memtable has this stream's record, so that a command finds it without the disk.
+    fn is_in_memtable(&self, _name: &str) -> bool {
+        false
+    }
+
+    /// Brings the pages into the cache that a command for this stream, and by this producer, would read first.
+    fn prefetch(&self, _name: &StreamName, _producer: Option<&str>) -> Result<(), StorageError> {
+        Ok(())
+    }
+
     /// About how many streams have changed since the last checkpoint. Each costs the next one a page, and a replay a read.
     fn changed_streams(&self) -> u64 {
         0

@@ -1,7 +1,8 @@
-//! A small separate file system, for tests that fill a disk.
+//! A small separate file system, for tests that fill a disk or count its work.
 
 use std::fs::{self, File};
 use std::io::{Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -16,6 +17,29 @@ use crate::alarms::{Injected, declare};
 use crate::process::require;
 use crate::program::run;
 
+/// The unit of the kernel's statistics.
+const SECTOR_BYTES: u64 = 512;
+
+/// The work of a block device.
+#[derive(Debug, Clone, Copy)]
+pub struct DiskCounts {
+    pub read_bytes: u64,
+    pub written_bytes: u64,
+    /// How often it was told to empty its own cache.
+    pub flushes: u64,
+}
+
+impl DiskCounts {
+    #[must_use]
+    pub fn since(self, earlier: Self) -> Self {
+        Self {
+            read_bytes: self.read_bytes - earlier.read_bytes,
+            written_bytes: self.written_bytes - earlier.written_bytes,
+            flushes: self.flushes - earlier.flushes,
+        }
+    }
+}
+
 /// A mounted image. Dropping it unmounts it; all programs that use it must have ended before.
 pub struct Disk {
     mount: PathBuf,
@@ -28,6 +52,16 @@ impl Disk {
     /// # Errors
     /// When the user may not mount: without root, or as root in a container.
     pub fn mount(bytes: u64) -> Result<Self, String> {
+        let disk = Self::mount_as("ext4", bytes)?;
+        declare(Injected::FullDisk);
+        Ok(disk)
+    }
+
+    /// Mounts an empty file system of this kind and size.
+    ///
+    /// # Errors
+    /// As for [`Self::mount`].
+    pub fn mount_as(file_system: &str, bytes: u64) -> Result<Self, String> {
         if !rustix::process::geteuid().is_root() {
             return Err("needs root, to mount a file system of its own".to_owned());
         }
@@ -35,10 +69,12 @@ impl Disk {
         let (image, mount) = (scratch.path().join("image"), scratch.path().join("disk"));
         File::create(&image).unwrap().set_len(bytes).unwrap();
         fs::create_dir(&mount).unwrap();
-        // No space is reserved for root, because the tests run as root.
-        run(Command::new(require(&["mkfs.ext4"]))
-            .args(["-q", "-F", "-m", "0"])
-            .arg(&image));
+        let mut mkfs = Command::new(require(&[&format!("mkfs.{file_system}")]));
+        if file_system == "ext4" {
+            // No space is reserved for root, because the tests run as root.
+            mkfs.args(["-F", "-m", "0"]);
+        }
+        run(mkfs.arg("-q").arg(&image));
         let mounted = Command::new("mount")
             .args(["-o", "loop"])
             .arg(&image)
@@ -51,7 +87,6 @@ impl Disk {
                 String::from_utf8_lossy(&mounted.stderr).trim()
             ));
         }
-        declare(Injected::FullDisk);
         Ok(Self {
             mount,
             _scratch: scratch,
@@ -60,6 +95,19 @@ impl Disk {
 
     pub fn path(&self) -> &Path {
         &self.mount
+    }
+
+    /// What the device has done so far, according to the kernel.
+    pub fn counts(&self) -> DiskCounts {
+        let device = fs::metadata(&self.mount).unwrap().dev();
+        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+        let text = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).unwrap();
+        let fields = Vec::from_iter(text.split_whitespace().map(|field| field.parse::<u64>().unwrap()));
+        DiskCounts {
+            read_bytes: fields[2] * SECTOR_BYTES,
+            written_bytes: fields[6] * SECTOR_BYTES,
+            flushes: fields[15],
+        }
     }
 
     /// The free space.

@@ -3,9 +3,11 @@
 //! | file | contents |
 //! |---|---|
 //! | `apply` | log entries become batches of storage commands |
+//! | `prefetch` | reads the pages that entries will need |
 //! | `replicated` | the state besides the streams, and its stored form |
 
 mod apply;
+mod prefetch;
 mod replicated;
 
 use std::io;
@@ -26,6 +28,8 @@ use weir_storage::contract::{Replication, Storage};
 use weir_storage::{Export, MemtableBudget, ProducerTable, RulesVersion, StorageError};
 use xxhash_rust::xxh3::Xxh3;
 
+pub(crate) use self::prefetch::Prefetcher;
+use self::prefetch::needs_of;
 use self::replicated::{Replicated, encode_with_sessions, load};
 use super::cascades::Cascades;
 use super::snapshot::{Outgoing, Sink, UnsupportedSnapshot, io_error};
@@ -58,6 +62,7 @@ pub(crate) struct StreamsState {
     kind: StoreKind,
     /// The node's memtable budget. A store that a snapshot installs gets it too.
     memtables: Option<Arc<MemtableBudget>>,
+    prefetcher: Option<Prefetcher>,
     replicated: Mutex<Replicated>,
     /// `mark` and `staging` are set only for a store that snapshots can replace.
     mark: Option<Arc<SnapshotMark>>,
@@ -94,6 +99,7 @@ impl StreamsState {
             store: RwLock::new(store),
             kind,
             memtables: None,
+            prefetcher: None,
             replicated: Mutex::new(Replicated::default()),
             mark,
             staging,
@@ -130,6 +136,13 @@ impl StreamsState {
         self.with_replica_store(|store| store.share_budget(Arc::clone(&budget)));
         Self {
             memtables: Some(budget),
+            ..self
+        }
+    }
+
+    pub(crate) fn with_prefetcher(self, prefetcher: Prefetcher) -> Self {
+        Self {
+            prefetcher: Some(prefetcher),
             ..self
         }
     }
@@ -300,6 +313,15 @@ impl ReplicatedState for StreamsState {
             _ => {}
         }
         Ok(has_room)
+    }
+
+    fn prefetch(self: Arc<Self>, commands: &mut dyn Iterator<Item = Bytes>) {
+        let store = self.store.try_read().map(|store| Arc::clone(&store));
+        if let (Some(prefetcher), Some(store)) = (&self.prefetcher, store)
+            && let Some(store) = store.replica()
+        {
+            prefetcher.prefetch(&self, needs_of(commands, |name| store.is_in_memtable(name)));
+        }
     }
 
     fn apply(&self, entries: Vec<LogEntry>, position: Position) -> io::Result<Vec<ApplyResult>> {

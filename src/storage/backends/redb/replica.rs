@@ -27,7 +27,7 @@ use crate::types::moment::Moment;
 use crate::types::ranges;
 use crate::types::reference::{Fetched, Inherited, Reference, ReferenceCursor, ReferencePage, RemoteRange};
 use crate::types::tracker::ChangeTracker;
-use crate::types::view::{Mutations, View as _};
+use crate::types::view::{Lookup as _, Mutations, View as _};
 
 /// About how much a stream takes besides its name and payload.
 const RECORD_BYTES: u64 = 128;
@@ -162,6 +162,17 @@ impl Caches for RedbStorage {
 
     fn memtable_bytes(&self) -> u64 {
         self.store.memtable_bytes()
+    }
+
+    fn is_in_memtable(&self, name: &str) -> bool {
+        self.store.is_in_memtable(name)
+    }
+
+    fn prefetch(&self, name: &StreamName, producer: Option<&str>) -> Result<(), StorageError> {
+        self.with_view(|view| match (view.stream(name)?, producer) {
+            (Some(record), Some(producer)) => view.producer(record.id, producer).map(drop),
+            _ => Ok(()),
+        })
     }
 
     fn changed_streams(&self) -> u64 {

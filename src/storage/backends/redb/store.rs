@@ -159,6 +159,14 @@ struct Layers {
 }
 
 impl Layers {
+    fn is_over_budget(&self) -> bool {
+        self.share.as_ref().is_some_and(BudgetShare::is_exceeded)
+    }
+
+    fn is_active_full(&self) -> bool {
+        self.active.bytes() >= MAX_MEMTABLE_BYTES || self.active.removed_forks() >= MAX_REMOVED_FORKS
+    }
+
     fn over<V>(&self, file: V) -> Snapshot<V> {
         let immutable = self
             .immutable
@@ -442,16 +450,24 @@ impl Store {
             self.publish_size(&mut layers);
             // Other stores can exhaust the budget at any time, so a small batch waits only if `may_block` returned true before.
             let may_wait = writer.is_over_budget || layers.active.payload_bytes() - before > SMALL_BATCH_PAYLOAD_BYTES;
-            writer.is_over_budget = layers.share.as_ref().is_some_and(BudgetShare::is_exceeded);
-            let is_full =
-                layers.active.bytes() >= MAX_MEMTABLE_BYTES || layers.active.removed_forks() >= MAX_REMOVED_FORKS;
-            is_full || (writer.is_over_budget && may_wait)
+            writer.is_over_budget = layers.is_over_budget();
+            layers.is_active_full() || (writer.is_over_budget && may_wait)
         };
         // Without space, a flush would only move the memtable into memory that no budget counts.
         if must_flush && (!self.open().control.waits() || self.space()?.has_room(self.unsynced_bytes())) {
-            self.flush()?;
+            self.make_room(writer)?;
         }
         Ok(())
+    }
+
+    /// Frees memory for further batches, which wait meanwhile. The end of a write that is under way often frees enough.
+    fn make_room(&self, writer: &mut Writer) -> Result<(), StorageError> {
+        self.write_immutable()?;
+        let layers = self.layers();
+        writer.is_over_budget = layers.is_over_budget();
+        let is_still_full = writer.is_over_budget || layers.is_active_full();
+        drop(layers);
+        if is_still_full { self.flush() } else { Ok(()) }
     }
 
     /// Whether applying a small batch might block now: another batch or checkpoint holds the writer lock, the memtable is
@@ -497,6 +513,14 @@ impl Store {
     /// See [`crate::contract::Caches::memtable_bytes`].
     pub(super) fn memtable_bytes(&self) -> u64 {
         self.memtable_bytes.load(Ordering::Relaxed)
+    }
+
+    /// See [`crate::contract::Caches::is_in_memtable`].
+    pub(super) fn is_in_memtable(&self, name: &str) -> bool {
+        let layers = self.layers();
+        let being_written = layers.immutable.iter().map(|immutable| &immutable.memtable);
+        let mut memtables = std::iter::once(&layers.active).chain(being_written);
+        memtables.any(|memtable| memtable.streams.contains_key(name))
     }
 
     /// See [`crate::contract::Caches::changed_streams`].

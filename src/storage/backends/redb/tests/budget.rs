@@ -82,6 +82,19 @@ fn small_batch_flushes_only_after_may_block() {
 }
 
 #[test]
+fn batch_over_the_budget_waits_only_for_the_write_that_has_begun() {
+    let budget = MemtableBudget::new(3 * MIB, || ());
+    let (store, _dir) = sharing(&budget);
+    append(&store);
+    append(&store);
+    let pending = crate::contract::Caches::try_checkpoint(&store, Bytes::new()).unwrap();
+    append(&store);
+    assert!((MIB..2 * MIB).contains(&budget.used_bytes()), "{}", budget.used_bytes());
+    pending().unwrap();
+    assert_eq!(tail(&store), 3 * MIB);
+}
+
+#[test]
 fn small_appends_take_about_the_memory_of_their_payload() {
     let budget = MemtableBudget::new(4 * MIB, || ());
     let (store, _dir) = sharing(&budget);
