@@ -3,6 +3,10 @@
 //! Every stream that changes costs the stores a few scattered pages. With more streams than the disk has operations for, the
 //! memtables fill up, and then all writes wait for seconds. So new streams are refused just before that, and the others go on. A
 //! few streams with many bytes are no such case: refusing new ones would not help, and their own writers are slowed down instead.
+//!
+//! Refused clients try again. If all of them were admitted once the disk has caught up, it would be further behind than before. So
+//! for a while, each node admits new streams only a little faster than it has done on average. Every refusal lowers that average,
+//! and it grows again while the disk keeps up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,6 +26,14 @@ const REFUSED_FOR: Duration = Duration::from_secs(4);
 /// How long the status and the metrics show it. Under a steady overload, the refusals come and go.
 const REPORTED_FOR: Duration = Duration::from_secs(60);
 
+/// The times over which the recent and the usual rate of new streams are averaged. The second is about that of a reply.
+const RECENT: Duration = Duration::from_secs(1);
+const USUAL: Duration = Duration::from_secs(20);
+
+/// While the limit is reported, the recent rate may be this multiple of the usual one, plus some streams per second.
+const GROWTH: f64 = 1.25;
+const EXTRA_PER_SECOND: f64 = 5.0;
+
 /// The load on a node's stores.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StoreLoad {
@@ -29,7 +41,7 @@ pub(crate) struct StoreLoad {
     pub(crate) is_memory_full: bool,
     /// The streams that have changed since the stores' last checkpoints.
     pub(crate) changed_streams: u64,
-    /// The part of the last seconds in which the disk has written the stores' pages.
+    /// The part of the last seconds in which the stores have waited for the disk.
     pub(crate) busy_share: f64,
 }
 
@@ -39,27 +51,73 @@ impl StoreLoad {
     }
 }
 
-/// When the disks of this node and of the others were last at their limits.
+/// The new streams per second that this node has admitted for one leader, as two moving averages.
+#[derive(Debug, Clone, Copy)]
+struct Rates {
+    at: Instant,
+    recent: f64,
+    usual: f64,
+}
+
+impl Rates {
+    fn none() -> Self {
+        Self {
+            at: Instant::now(),
+            recent: 0.0,
+            usual: 0.0,
+        }
+    }
+
+    fn advance(&mut self) {
+        let now = Instant::now();
+        let passed = now - self.at;
+        self.at = now;
+        self.recent *= (-passed.div_duration_f64(RECENT)).exp();
+        self.usual *= (-passed.div_duration_f64(USUAL)).exp();
+    }
+
+    fn add_stream(&mut self) {
+        self.recent += RECENT.as_secs_f64().recip();
+        self.usual += USUAL.as_secs_f64().recip();
+    }
+
+    fn is_steady(self) -> bool {
+        self.recent < self.usual * GROWTH + EXTRA_PER_SECOND
+    }
+}
+
+/// The disks of this node and of the others, by node.
 #[derive(Debug, Default)]
-pub(crate) struct DiskLimits(Mutex<BTreeMap<u64, Instant>>);
+pub(crate) struct DiskLimits {
+    last_reached: Mutex<BTreeMap<u64, Instant>>,
+    admitted: Mutex<BTreeMap<u64, Rates>>,
+}
 
 impl DiskLimits {
     /// Records that a node's disk was at its limit `age` ago.
     pub(crate) fn note(&self, node: u64, age: Duration) {
         if let Some(at) = Instant::now().checked_sub(age) {
-            self.0.lock().insert(node, at);
+            self.last_reached.lock().insert(node, at);
         }
     }
 
     /// How long ago that was, unless it is no longer reported.
     pub(crate) fn age(&self, node: u64) -> Option<Duration> {
-        let age = self.0.lock().get(&node)?.elapsed();
+        let age = self.last_reached.lock().get(&node)?.elapsed();
         (age < REPORTED_FOR).then_some(age)
     }
 
-    /// Whether the groups that a node leads take no new streams.
-    pub(crate) fn refuses_streams(&self, node: u64) -> bool {
-        self.age(node).is_some_and(|age| age < REFUSED_FOR)
+    /// Whether a group that this node leads takes another stream. If so, that is counted.
+    pub(crate) fn admit_stream(&self, leader: u64) -> bool {
+        let age = self.age(leader);
+        let mut admitted = self.admitted.lock();
+        let rates = admitted.entry(leader).or_insert_with(Rates::none);
+        rates.advance();
+        let is_admitted = age.is_none_or(|age| age >= REFUSED_FOR && rates.is_steady());
+        if is_admitted {
+            rates.add_stream();
+        }
+        is_admitted
     }
 }
 
@@ -91,11 +149,38 @@ mod tests {
         let limits = DiskLimits::default();
         sleep(Duration::from_secs(1)).await;
         limits.note(2, Duration::from_secs(1));
-        assert!(limits.refuses_streams(2) && !limits.refuses_streams(3));
+        assert!(!limits.admit_stream(2) && limits.admit_stream(3));
         sleep(Duration::from_secs(3)).await;
-        assert!(!limits.refuses_streams(2));
+        assert!(limits.admit_stream(2));
         assert_eq!(limits.age(2), Some(REFUSED_FOR));
         sleep(REPORTED_FOR).await;
         assert_eq!(limits.age(2), None);
+    }
+
+    /// How many streams are admitted within a second, of so many that are offered in each tenth of it.
+    async fn admitted_in_a_second(limits: &DiskLimits, offered: usize) -> usize {
+        let mut admitted = 0;
+        for _ in 0..10 {
+            admitted += (0..offered).filter(|_| limits.admit_stream(2)).count();
+            sleep(Duration::from_millis(100)).await;
+        }
+        admitted
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refused_clients_return_at_about_the_earlier_rate() {
+        let limits = DiskLimits::default();
+        for _ in 0..100 {
+            assert_eq!(admitted_in_a_second(&limits, 10).await, 100);
+        }
+        limits.note(2, Duration::ZERO);
+        let mut admitted = Vec::new();
+        for _ in 0..=REPORTED_FOR.as_secs() {
+            admitted.push(admitted_in_a_second(&limits, 1000).await);
+        }
+        assert_eq!(admitted[..4], [0; 4]);
+        assert!((95..125).contains(&admitted[6]), "{admitted:?}");
+        assert!((180..260).contains(&admitted[59]), "{admitted:?}");
+        assert_eq!(admitted[60], 10_000);
     }
 }

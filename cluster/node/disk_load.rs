@@ -12,7 +12,7 @@ use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::replicas::ReplicaManager;
 
 const AT_LIMIT: &str = "weir_disk_at_limit";
-const SYNC_MILLISECONDS: &str = "weir_store_sync_milliseconds_total";
+const DISK_MILLISECONDS: &str = "weir_store_disk_milliseconds_total";
 
 /// Memtables fill within a second, so a busy disk is watched more closely than that.
 const BUSY_INTERVAL: Duration = Duration::from_millis(250);
@@ -26,16 +26,13 @@ pub(super) async fn watch_disk_load(manager: Arc<ReplicaManager>) {
         AT_LIMIT,
         "1 if the disk has had too few operations for the load in the last minute"
     );
-    metrics::describe_counter!(
-        SYNC_MILLISECONDS,
-        "time in which the disk has written the stores' pages"
-    );
+    metrics::describe_counter!(DISK_MILLISECONDS, "time that the stores have waited for the disk");
     let context = manager.context();
     let limits = &context.health.disk_limits;
-    let mut sync_times = SyncTimes::default();
+    let mut disk_times = DiskTimes::default();
     loop {
-        let sync_time = manager.options().files.sync_time();
-        let load = store_load(&manager, sync_times.busy_share(sync_time));
+        let disk_time = manager.options().files.disk_time();
+        let load = store_load(&manager, disk_times.busy_share(disk_time));
         if load.is_at_disk_limit() {
             if limits.age(context.node).is_none() {
                 tracing::warn!(
@@ -46,7 +43,7 @@ pub(super) async fn watch_disk_load(manager: Arc<ReplicaManager>) {
             limits.note(context.node, Duration::ZERO);
         }
         metrics::gauge!(AT_LIMIT).set(f64::from(limits.age(context.node).is_some()));
-        metrics::counter!(SYNC_MILLISECONDS).absolute(sync_time.as_millis() as u64);
+        metrics::counter!(DISK_MILLISECONDS).absolute(disk_time.as_millis() as u64);
         if load.busy_share > 0.0 {
             sleep(BUSY_INTERVAL).await;
         } else {
@@ -71,19 +68,19 @@ fn store_load(manager: &ReplicaManager, busy_share: f64) -> StoreLoad {
     }
 }
 
-/// Recent readings of the stores' total time in syncs, the oldest first.
+/// Recent readings of the stores' total time of waiting for the disk, the oldest first.
 #[derive(Default)]
-struct SyncTimes(VecDeque<(Instant, Duration)>);
+struct DiskTimes(VecDeque<(Instant, Duration)>);
 
-impl SyncTimes {
+impl DiskTimes {
     /// Adds a reading, and returns by how much it has grown within the window, as a part of that.
-    fn busy_share(&mut self, sync_time: Duration) -> f64 {
-        self.0.push_back((Instant::now(), sync_time));
+    fn busy_share(&mut self, disk_time: Duration) -> f64 {
+        self.0.push_back((Instant::now(), disk_time));
         while self.0.get(1).is_some_and(|(at, _)| at.elapsed() >= WINDOW) {
             self.0.pop_front();
         }
         let (at, earlier) = self.0[0];
-        sync_time
+        disk_time
             .saturating_sub(earlier)
             .div_duration_f64(at.elapsed().max(WINDOW))
     }
@@ -95,7 +92,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn busy_share_is_that_of_the_last_two_seconds() {
-        let mut times = SyncTimes::default();
+        let mut times = DiskTimes::default();
         let mut shares = Vec::new();
         for total_ms in [7000, 8000, 9000, 9500, 9500, 9500] {
             shares.push(times.busy_share(Duration::from_millis(total_ms)));

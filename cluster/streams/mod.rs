@@ -183,11 +183,7 @@ impl ClusterStreams {
 
     /// Whether the disks and the quotas allow another stream.
     async fn admit_stream(&self, name: &StreamName) -> Result<(), Fault> {
-        if self
-            .router
-            .group(name)
-            .is_ok_and(|group| group.leader.refuses_streams())
-        {
+        if self.router.group(name).is_ok_and(|group| !group.leader.admit_stream()) {
             return Err(FaultReason::DiskLimit.fault());
         }
         self.quotas.admit(name, Adds::Stream).await

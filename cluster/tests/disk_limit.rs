@@ -54,7 +54,7 @@ impl StoreFiles for BusyDisk {
         RealFiles.free_bytes(dir)
     }
 
-    fn sync_time(&self) -> Duration {
+    fn disk_time(&self) -> Duration {
         self.began.elapsed()
     }
 }

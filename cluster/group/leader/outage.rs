@@ -38,10 +38,10 @@ impl LeaderTracker {
         }
     }
 
-    /// Whether the leader's disk is too busy for further streams.
-    pub(crate) fn refuses_streams(&self) -> bool {
+    /// Whether the leader's disk has time for another stream. If so, that is counted.
+    pub(crate) fn admit_stream(&self) -> bool {
         let limits = &self.host.context.health.disk_limits;
-        self.current().is_some_and(|(_, node)| limits.refuses_streams(node))
+        self.current().is_none_or(|(_, node)| limits.admit_stream(node))
     }
 
     pub(crate) async fn until_outage(&self) -> Fault {

@@ -43,8 +43,8 @@ pub trait StoreFiles: Debug + Send + Sync + 'static {
     /// Free space on the file system of a directory, in bytes.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 
-    /// How long the disk has been busy with [`SparseFile::sync_range`] so far, for all files. Zero if that is not measured.
-    fn sync_time(&self) -> Duration {
+    /// How long all stores have waited for the disk so far, in reads and syncs. Zero if that is not measured.
+    fn disk_time(&self) -> Duration {
         Duration::ZERO
     }
 }
@@ -81,8 +81,22 @@ pub trait SparseFile: Debug + Send + Sync {
 /// Held while a range is synced or read ahead. So the disk's queue stays short, however many stores and copies are at work.
 static DISK_TURN: Mutex<()> = Mutex::new(());
 
-/// The sum of the turns that were spent on syncs.
-static SYNC_MICROS: AtomicU64 = AtomicU64::new(0);
+/// See [`StoreFiles::disk_time`].
+static DISK_MICROS: AtomicU64 = AtomicU64::new(0);
+
+/// A quicker call has found its pages in the page cache, or a disk that is not the limit.
+const MIN_DISK_TIME: Duration = Duration::from_micros(250);
+
+/// Makes a call that may wait for the disk, and adds that to [`StoreFiles::disk_time`].
+pub(super) fn timed<T>(call: impl FnOnce() -> T) -> T {
+    let began = Instant::now();
+    let result = call();
+    let took = began.elapsed();
+    if took >= MIN_DISK_TIME {
+        DISK_MICROS.fetch_add(took.as_micros() as u64, Ordering::Relaxed);
+    }
+    result
+}
 
 impl SparseFile for File {
     fn disk_bytes(&self) -> io::Result<u64> {
@@ -136,10 +150,7 @@ impl SparseFile for File {
             return Ok(());
         };
         let _turn = DISK_TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        let began = Instant::now();
-        mapping.flush()?;
-        SYNC_MICROS.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
-        Ok(())
+        timed(|| mapping.flush())
     }
 
     #[cfg(target_os = "linux")]
@@ -240,8 +251,8 @@ impl StoreFiles for RealFiles {
         super::space::free_bytes(Path::new("."))
     }
 
-    fn sync_time(&self) -> Duration {
-        Duration::from_micros(SYNC_MICROS.load(Ordering::Relaxed))
+    fn disk_time(&self) -> Duration {
+        Duration::from_micros(DISK_MICROS.load(Ordering::Relaxed))
     }
 }
 

@@ -25,7 +25,7 @@ use super::pages::{Condition, DamagedPage, Pages, ScrubbedPages};
 use super::pieces::Unsynced;
 use super::reclaim::ReclaimProgress;
 use crate::backends::redb::fault;
-use crate::backends::redb::files::{SparseFile, StoreFiles};
+use crate::backends::redb::files::{SparseFile, StoreFiles, timed};
 use crate::types::damage::{Damage, PageCursor};
 use crate::types::disk_usage::DiskUsage;
 use crate::types::error::StorageError;
@@ -164,7 +164,7 @@ impl Control {
                 file.sync_part(|| sparse.sync_range(piece))?;
             }
         }
-        file.sync_data()
+        timed(|| file.sync_data())
     }
 
     /// Fails all later writes and syncs.
@@ -301,7 +301,7 @@ impl StorageBackend for Backend {
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         cached_read::abort_attempt();
         READ_COST.set(read_cost() + MIN_READ_BYTES.max(out.len() as u64));
-        let condition = match self.file.read(offset, out) {
+        let condition = match timed(|| self.file.read(offset, out)) {
             Ok(()) => self.control.pages.verify(&*self.file, offset, out),
             Err(error) if is_unreadable(&error) => Condition::Unusable,
             Err(error) => return Err(error),
