@@ -128,6 +128,18 @@ impl DiskSpace {
         }
     }
 
+    /// The disk of a folder in the data directory. That is this one, unless the folder is a link or a mount point.
+    pub(crate) fn of_folder(self: &Arc<Self>, folder: &Path) -> Arc<Self> {
+        if let Some((disk, dir)) = &self.dir
+            && let (Ok(outer), Ok(inner)) = (disk.metadata(dir), disk.metadata(folder))
+            && outer.device != inner.device
+        {
+            Arc::new(Self::of(Arc::clone(disk), folder))
+        } else {
+            Arc::clone(self)
+        }
+    }
+
     /// Registers the function that returns how much the stores' memtables hold. Only the first registration counts.
     pub(crate) fn count_memtables(&self, memtable_bytes: impl Fn() -> u64 + Send + Sync + 'static) {
         // There is one replica manager for each disk.

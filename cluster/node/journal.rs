@@ -24,6 +24,13 @@ const MAX_SEGMENTS: usize = 9;
 const SIZING_INTERVAL: Duration = Duration::from_secs(1);
 const QUIET_ROUNDS: u64 = 60;
 
+/// The same disk twice, unless the journal has a volume of its own.
+#[derive(Clone)]
+struct Spaces {
+    stores: Arc<DiskSpace>,
+    journal: Arc<DiskSpace>,
+}
+
 /// Opens the journal. Fails if it is missing although the node had one. `log_room` is the most that the settings allow.
 pub(super) async fn open_journal(
     data_dir: &DataDirectory,
@@ -51,6 +58,10 @@ pub(super) async fn open_journal(
     if let Threads::None(steps) = &threads {
         options = steps.options(options);
     }
+    let spaces = Spaces {
+        stores: Arc::clone(space),
+        journal: space.of_folder(&path),
+    };
     let disk: Arc<dyn Disk> = if data_dir.in_memory {
         // Segments are allocated ahead of use. In memory, that only costs time.
         options.segment_bytes = 32 << 20;
@@ -58,7 +69,7 @@ pub(super) async fn open_journal(
     } else {
         Arc::new(ReserveAwareDisk {
             disk: Arc::clone(&data_dir.disk),
-            space: Arc::clone(space),
+            space: Arc::clone(&spaces.journal),
             file_bytes: options.segment_bytes,
         })
     };
@@ -92,20 +103,20 @@ pub(super) async fn open_journal(
         most: log_room,
     };
     // Before any replica is opened, as that would purge what it has kept for others.
-    fit_to_disk(&journal, space, limits);
-    let sized = (Arc::downgrade(&journal), Arc::clone(space));
-    supervisor.spawn("journal-size", sized, move |(journal, space)| {
-        keep_fitted(journal, space, limits)
+    fit_to_disk(&journal, &spaces, limits);
+    let sized = (Arc::downgrade(&journal), spaces);
+    supervisor.spawn("journal-size", sized, move |(journal, spaces)| {
+        keep_fitted(journal, spaces, limits)
     });
     supervisor.spawn("journal-summaries", Arc::downgrade(&journal), summarize);
     Ok(journal)
 }
 
 /// Fits the journal to the load and the disk, until it is dropped.
-async fn keep_fitted(journal: Weak<Journal>, space: Arc<DiskSpace>, limits: LogLimits) {
+async fn keep_fitted(journal: Weak<Journal>, spaces: Spaces, limits: LogLimits) {
     for round in 1_u64.. {
         let Some(journal) = journal.upgrade() else { return };
-        fit_to_disk(&journal, &space, limits);
+        fit_to_disk(&journal, &spaces, limits);
         if round.is_multiple_of(QUIET_ROUNDS) {
             journal.rest_if_quiet();
         }
@@ -114,10 +125,11 @@ async fn keep_fitted(journal: Weak<Journal>, space: Arc<DiskSpace>, limits: LogL
     }
 }
 
-fn fit_to_disk(journal: &Journal, space: &DiskSpace, limits: LogLimits) {
-    journal.keep_full_segments(space.is_scarce());
+fn fit_to_disk(journal: &Journal, spaces: &Spaces, limits: LogLimits) {
+    journal.keep_full_segments(spaces.journal.is_scarce());
     let extent = journal.extent();
-    space.set_log_room(limits.room(extent.segment_bytes, extent.index_bytes, space.room()));
+    let room = limits.room(extent.segment_bytes, extent.index_bytes, spaces.journal.room());
+    spaces.stores.set_log_room(room);
 }
 
 /// Keeps the time of a start from growing with the journal, until that is dropped.

@@ -19,6 +19,11 @@ storage:
   size: 50Gi
   # Defaults to the cluster's default storage class.
   className: ""
+  # A second volume per node, for the journal alone: at least 4Gi. See "A volume for the journal" in src/docs/disks.md.
+  journal:
+    size: ""
+    # Defaults to storage.className.
+    className: ""
 
 # Weir's settings, by their keys in src/docs/reference/configuration.md. A change restarts the pods one at a time.
 config:

@@ -26,6 +26,9 @@ const UNFINISHED: &str = "unfinished-restore";
 /// The last file that a backup writes. It identifies a backup, which a node must not mistake for a data directory.
 const BACKUP_FILE: &str = "backup.json";
 
+/// It exists before the first start if it is the mount point of a volume.
+const JOURNAL_FOLDER: &str = "journal";
+
 /// Files that may exist in a directory without data. A node has its identity before it has a group, and the last entry
 /// comes with a new file system. `RESTORE` records where an interrupted restore left objects.
 const NO_DATA: [&str; 7] = [
@@ -268,10 +271,11 @@ pub fn node_dir(dir: &Path, number: u16) -> PathBuf {
 
 /// Whether the directory has no data. If it cannot be read, it may have some.
 fn is_empty(dir: &Path) -> bool {
-    let is_data = |entry: io::Result<fs::DirEntry>| {
-        entry.map_or(true, |entry| !NO_DATA.iter().any(|name| entry.file_name() == *name))
+    let has_no_data = |entry: fs::DirEntry| match entry.file_name() {
+        name if name == JOURNAL_FOLDER => is_empty(&entry.path()),
+        name => NO_DATA.iter().any(|known| name == *known),
     };
-    fs::read_dir(dir).is_ok_and(|mut entries| !entries.any(is_data))
+    fs::read_dir(dir).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(has_no_data)))
 }
 
 /// Checks that several nodes may use subdirectories of this directory.
@@ -582,6 +586,15 @@ mod tests {
         fs::write(dir.path().join(STORAGE_FILE), "file\n").unwrap();
         let _taken = take(dir.path(), Storage::Redb).unwrap();
         assert_eq!(fs::read_to_string(dir.path().join(STORAGE_FILE)).unwrap(), "redb\n");
+    }
+
+    #[test]
+    fn restore_accepts_only_an_empty_volume_for_the_journal() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir_all(dir.path().join("journal/lost+found")).unwrap();
+        drop(take_new(dir.path()).unwrap());
+        fs::write(dir.path().join("journal/1.seg"), "").unwrap();
+        assert!(matches!(take_new(dir.path()), Err(DataDirError::NotEmpty { .. })));
     }
 
     #[test]

@@ -212,6 +212,36 @@ fn deletes_and_reads_continue_on_full_disk() {
 }
 
 #[test]
+fn journal_keeps_to_the_space_of_its_own_volume() {
+    let disk = match Disk::mount(SMALL_DISK_BYTES) {
+        Ok(disk) => disk,
+        Err(reason) => {
+            announce(&format!("a journal's own volume: SKIPPED: {reason}"));
+            return;
+        }
+    };
+    let scratch = scratch();
+    std::os::unix::fs::symlink(disk.path(), scratch.path().join("journal")).unwrap();
+    disk.take("ballast", disk.free_bytes() - (200 << 20));
+    let mut weir = Server::start_in(scratch.path(), &["--storage", "redb"]);
+    let client = http().timeout(REQUEST_TIMEOUT).build().unwrap();
+    let create = || client.put(weir.stream_url("first")).send().unwrap();
+    assert_refused(create());
+    assert!(disk.free_bytes() >= 32 << 20, "the journal has used its reserve");
+
+    disk.remove("ballast");
+    eventually("writes are taken", || create().status() == 201);
+    let mut writer = Writer::create(&client, &weir, 0);
+    assert_eq!(writer.send(&client).status(), 200);
+    writer.acknowledged += 1;
+    weir.kill();
+    weir.restart();
+    writer.url = weir.stream_url("full/0");
+    check(&client, &weir, &[writer]);
+    drop(weir);
+}
+
+#[test]
 fn one_full_disk_of_three_stops_no_writes() {
     let disk = match Disk::mount(DISK_BYTES) {
         Ok(disk) => disk,

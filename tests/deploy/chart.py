@@ -25,7 +25,7 @@ CUSTOM = {
     "serviceAccount": {"annotations": {"eks.amazonaws.com/role-arn": "arn:aws:iam::1:role/weir"}},
     "image": {"repository": "registry.example:5000/weir"},
     "replicas": 5,
-    "storage": {"size": "1024Gi", "className": "fast"},
+    "storage": {"size": "1024Gi", "className": "fast", "journal": {"size": "8Gi"}},
     "drainSeconds": 90,
     "spread": {"zones": "required"},
     "tls": {"enabled": True, "peerSecretName": "123", "dnsNames": ["*.example.org"]},
@@ -85,6 +85,8 @@ BAD_VALUES = [
     ({"image": {}}, "image.repository is required"),
     ({"image": {"repository": "weir:1"}}, "move that to image.tag"),
     ({"storage": {"size": "50GB"}}, "size"),
+    ({"storage": {"journal": {"size": "4G"}}}, "at least 4Gi"),
+    ({"storage": {"journal": {"className": "fast"}}}, "without storage.journal.size"),
     ({"tls": {"enabled": "false"}}, "boolean"),
     ({"tls": {"secretName": "a"}}, "without tls.enabled"),
     ({"tls": {"enabled": True, "secretName": "a", "dnsNames": ["b"]}}, "tls.dnsNames has no effect"),
@@ -163,7 +165,8 @@ def essentials(world):
 
 
 def ignored_values(custom, relaxed):
-    claim = custom.workload["spec"]["volumeClaimTemplates"][0]["spec"]
+    claim, journal = (template["spec"] for template in custom.workload["spec"]["volumeClaimTemplates"])
+    mounts = {mount["name"]: mount["mountPath"] for mount in custom.pod["containers"][0]["volumeMounts"]}
     service, monitor = custom.named("Service", custom.name), custom.all("ServiceMonitor")[0]
     selector = monitor["spec"]["selector"]["matchLabels"]
     scraped = [item["metadata"] for item in custom.all("Service") if is_subset(selector, item["metadata"]["labels"])]
@@ -174,6 +177,8 @@ def ignored_values(custom, relaxed):
         ("podLabels", custom.labels["team"], "1"),
         ("podAnnotations", custom.template["metadata"]["annotations"], CUSTOM["podAnnotations"]),
         ("storage", (claim["storageClassName"], claim["resources"]["requests"]["storage"]), ("fast", "1024Gi")),
+        ("journal", (journal["storageClassName"], journal["resources"]["requests"]["storage"]), ("fast", "8Gi")),
+        ("journal's mount", mounts["journal"], mounts["data"] + "/journal"),
         ("spread.zones", custom.pod["topologySpreadConstraints"][0]["whenUnsatisfiable"], "DoNotSchedule"),
         ("service.type", service["spec"]["type"], "LoadBalancer"),
         ("tls.dnsNames", custom.certified[-1], "*.example.org"),

@@ -14,6 +14,14 @@
 {{- if eq (int .Values.replicas) 2 }}
   {{- fail "replicas must not be 2: the loss of either node would stop the cluster. Use 1, or 3 and more" }}
 {{- end }}
+{{- with .Values.storage.journal }}
+  {{- if and .className (not .size) }}
+    {{- fail "storage.journal.className has no effect without storage.journal.size" }}
+  {{- end }}
+  {{- if and .size (lt (include "weir.bytes" (.size | default "0Gi") | int64) (include "weir.bytes" "4Gi" | int64)) }}
+    {{- fail "storage.journal.size must be at least 4Gi" }}
+  {{- end }}
+{{- end }}
 {{- range $label, $_ := include "weir.selector" . | fromYaml }}
   {{- if hasKey ($.Values.podLabels | default dict) $label }}
     {{- fail (printf "podLabels must not set %s, which selects the pods" $label) }}
@@ -91,14 +99,20 @@
 {{/* Refuses an upgrade that would fail halfway or lose the quorum. `helm template` sees no live objects, and skips this. */}}
 {{- define "weir.checkUpgrade" -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "weir.name" .) }}
-  {{- $claim := (first .spec.volumeClaimTemplates).spec }}
-  {{- $size := $claim.resources.requests.storage }}
-  {{- if ne (include "weir.bytes" $size) (include "weir.bytes" $.Values.storage.size) }}
-    {{- fail (printf "storage.size is %s in the StatefulSet, and immutable: see \"Expand the volumes\" in src/docs/kubernetes.md" $size) }}
+  {{- $claims := include "weir.claims" $ | fromYamlArray }}
+  {{- if ne (len .spec.volumeClaimTemplates) (len $claims) }}
+    {{- fail "storage.journal cannot be added or removed: the nodes would lose their journals. Restore a backup into a new release" }}
   {{- end }}
-  {{- $class := $claim.storageClassName | default "" }}
-  {{- if ne $class ($.Values.storage.className | default "") }}
-    {{- fail (printf "storage.className is %q in the StatefulSet, and immutable" $class) }}
+  {{- range $index, $template := .spec.volumeClaimTemplates }}
+    {{- $wanted := index $claims $index }}
+    {{- $size := $template.spec.resources.requests.storage }}
+    {{- if ne (include "weir.bytes" $size) (include "weir.bytes" $wanted.size) }}
+      {{- fail (printf "%s.size is %s in the StatefulSet, and immutable: see \"Expand the volumes\" in src/docs/kubernetes.md" $wanted.key $size) }}
+    {{- end }}
+    {{- $class := $template.spec.storageClassName | default "" }}
+    {{- if ne $class $wanted.className }}
+      {{- fail (printf "%s.className is %q in the StatefulSet, and immutable" $wanted.key $class) }}
+    {{- end }}
   {{- end }}
 
   {{- $running := int .spec.replicas }}

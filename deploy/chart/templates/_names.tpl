@@ -36,3 +36,13 @@ labels:
 {{- define "weir.peerTlsSecret" -}}
 {{ .Values.tls.peerSecretName | default (printf "%s-peer-tls" (include "weir.name" .)) }}
 {{- end }}
+
+{{/* The volumes of a pod, each with the key of its values. */}}
+{{- define "weir.claims" -}}
+{{- with .Values.storage -}}
+- {name: data, key: storage, size: {{ quote .size }}, className: {{ .className | default "" | quote }}}
+{{- if (.journal).size }}
+- {name: journal, key: storage.journal, size: {{ quote .journal.size }}, className: {{ .journal.className | default .className | default "" | quote }}}
+{{- end }}
+{{- end }}
+{{- end }}

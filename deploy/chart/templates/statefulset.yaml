@@ -93,6 +93,9 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/weir}
+            {{- if (.Values.storage.journal).size }}
+            - {name: journal, mountPath: /var/lib/weir/journal}
+            {{- end }}
             {{- if .Values.tls.enabled }}
             - {name: tls, mountPath: /etc/weir/tls, readOnly: true}
             - {name: peer-tls, mountPath: /etc/weir/peer-tls, readOnly: true}
@@ -131,13 +134,15 @@ spec:
       {{- end }}
   {{- /* Immutable, so it has no labels. Claims get those of the selector. */}}
   volumeClaimTemplates:
+    {{- range include "weir.claims" . | fromYamlArray }}
     - metadata:
-        name: data
+        name: {{ .name }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
+        {{- with .className }}
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.storage.size }}
+            storage: {{ .size }}
+    {{- end }}
