@@ -11,6 +11,7 @@ from unittest import mock
 from gateway import NDJSON, Gateway, problem
 from support import NODES, TEXT, UNHURRIED, UnhurriedCase, new_name, timing_out, weir
 from weir_client import AsyncWeir, Weir, WeirError
+from weir_client._rounds import Round, Rounds
 from weir_kit import wait_until
 
 # What an older node or a proxy may do with a bulk request.
@@ -98,6 +99,24 @@ class Sender(UnhurriedCase):
             batch = weir.read(name)
             self.assertTrue(batch.messages == [TEXT, "x" * 30_000])
             self.assertEqual((batch.closed, batch.offset), (True, writer.position.offset))
+
+    def test_rounds_overlap_only_while_they_wait_for_disks_and_links(self):
+        def at_once(shortest_ms, usual_ms, has_written=True):
+            rounds = Rounds()
+            for second, ms in enumerate([shortest_ms, *[usual_ms] * 24]):
+                rounds.end(Round(second, has_written=has_written), second + ms / 1000)
+            count = 0
+            while rounds.free_at() <= 25:
+                rounds.begin(Round(25))
+                count += 1
+            self.assertAlmostEqual(rounds.free_at(), 25.025)
+            return count
+
+        self.assertEqual(at_once(3, 4), 4, "a cloud")
+        self.assertEqual(at_once(3, 30), 1, "a busy cloud")
+        self.assertEqual(at_once(0.5, 1), 1, "loopback")
+        self.assertEqual(at_once(80, 80), 1, "a distant cluster")
+        self.assertEqual(at_once(3, 4, False), 1, "only checks")
 
     def test_bytes_names_and_conditions_pass_unchanged(self):
         client = self.connect()

@@ -1,8 +1,8 @@
 """
 Decides when the items of a client's writers leave, and which of them travel together.
 
-A round of requests leaves when the previous one has ended. So a lone message waits for nothing, and a busy node gets fewer and
-fuller requests.
+They leave in rounds of requests, which wait for earlier ones (`_rounds`). So a lone message waits for nothing, and a busy node gets
+fewer and fuller requests.
 """
 
 import asyncio
@@ -19,10 +19,9 @@ from ._delivery import Delivery
 from ._errors import WeirError
 from ._items import Item
 from ._outbox import Outbox
+from ._rounds import MAX_ROUND_SECONDS, Round, Rounds
 from ._threads import call_soon, running_loop
 
-# A round counts as ended after this time, so that a slow group does not hold up the streams of the others.
-MAX_ROUND_SECONDS = 0.025
 # A larger batch goes as a single append, so that small ones do not wait for its upload.
 MAX_ITEM_BYTES = 32 * 1024
 # Idle writers are served together: keep-alives on any tick, and checks on every second one.
@@ -59,9 +58,8 @@ class Sender:
         self._is_awake = False
         self._is_hurried = False
         self._interval_began = -math.inf
-        self._round_began = -math.inf
-        # The requests of the last round that hold the next one back.
-        self._round: set[asyncio.Task[None]] = set()
+        self._rounds = Rounds()
+        self._last_round = Round(-math.inf)
         self._tasks: set[asyncio.Task[None]] = set()
         self._singles_allowed = 0.0
         self._timer: asyncio.TimerHandle | None = None
@@ -143,16 +141,15 @@ class Sender:
         now = time.monotonic()
         if any(self._queues) and now >= self._next_round_at():
             self._begin_round(now)
-        is_held = self._round and now < self._round_began + MAX_ROUND_SECONDS
-        if is_held or any(self._queues):
+        if now < self._rounds.free_at() or any(self._queues):
             self._is_awake = True
-            self._timer = self.loop.call_later(self._next_round_at() - time.monotonic(), self._advance)
+            self._timer = self.loop.call_later(max(0, self._next_round_at() - time.monotonic()), self._advance)
 
     def _interval(self) -> float:
         return max(self._least_interval, self.connection.slowdown.seconds())
 
     def _next_round_at(self) -> float:
-        free_at = self._round_began + (MAX_ROUND_SECONDS if self._round else 0)
+        free_at = self._rounds.free_at()
         if self._urgent or self._repeats or self._singles or not (self._fresh or self._checks):
             return free_at
         return max(free_at, self._interval_began + self._interval())
@@ -163,22 +160,24 @@ class Sender:
         is_full = now >= self._interval_began + interval and bool(self._fresh or self._checks)
         # A round that is late does not catch up, so the rate falls when the process is short of CPU time.
         burst = SINGLES_PER_SECOND * max(MAX_ROUND_SECONDS, interval)
-        self._singles_allowed = min(self._singles_allowed + SINGLES_PER_SECOND * (now - self._round_began), burst)
-        self._round_began = now
-        self._round.clear()
+        earned = SINGLES_PER_SECOND * (now - self._last_round.began)
+        self._singles_allowed = min(self._singles_allowed + earned, burst)
+        round_ = self._last_round = Round(now)
         if is_full:
             self._interval_began = now
         if self._delivery.routes[self.connection.nodes.current].works:
             first_attempts = [self._urgent, self._fresh, self._checks] if is_full else [self._urgent]
-            self._round.update(self._send_together(first_attempts, now))
+            self._send_together(first_attempts, now, round_)
             # Behind a proxy that buffers responses, they would hold up the fresh items.
-            self._send_together([self._repeats], now)
-            self._send_singly([self._singles], now)
+            self._send_together([self._repeats], now, None)
+            self._send_singly([self._singles], round_)
         else:
-            self._send_singly(self._queues, now)
+            self._send_singly(self._queues, round_)
+        if round_.requests:
+            self._rounds.begin(round_)
 
-    def _send_together(self, queues: list[Queue], now: float) -> list[asyncio.Task[None]]:
-        """Returns the bulk requests."""
+    def _send_together(self, queues: list[Queue], now: float, round_: Round | None) -> None:
+        """The bulk requests become part of the round."""
         by_node = defaultdict(list)
         for queue in queues:
             for item in drain(queue, now):
@@ -189,19 +188,19 @@ class Sender:
                     by_node[node].append(item)
                 else:
                     self._singles.append(item)
-        return [
-            self._start(self._delivery.send_bulk(node, items, call), items)
-            for node, small in by_node.items()
-            for items, call in bulk.pack(small)
-        ]
+        for node, small in by_node.items():
+            for items, call in bulk.pack(small):
+                self._start(self._delivery.send_bulk(node, items, call), items, round_)
+                if round_ and any(item.kind != "check" for item in items):
+                    round_.has_written = True
 
-    def _send_singly(self, queues: list[Queue], now: float) -> None:
+    def _send_singly(self, queues: list[Queue], round_: Round) -> None:
         """Any round may have one request, so the rate does not limit a writer that flushes after each message."""
-        while any(queues) and (self._singles_allowed >= 1 or not self._round):
+        while any(queues) and (self._singles_allowed >= 1 or not round_.requests):
             # No queue can starve the others, be it that of an unavailable group or that of idle writers.
-            if item := next(drain(random.choice(queues), now), None):
+            if item := next(drain(random.choice(queues), round_.began), None):
                 self._singles_allowed = max(self._singles_allowed - 1, 0)
-                self._round.add(self._start(self._send_single(item), [item]))
+                self._start(self._send_single(item), [item], round_)
 
     async def _send_single(self, item: Item) -> None:
         node = self.connection.nodes.choose(item.outbox.detour)
@@ -209,24 +208,26 @@ class Sender:
         if await self._delivery.send_single(node, item) and self._delivery.routes[node].begin_probe():
             self._start(self._delivery.probe(node, item), [])
 
-    def _start(self, request: Coroutine[None, None, None], items: list[Item]) -> asyncio.Task[None]:
+    def _start(self, request: Coroutine[None, None, None], items: list[Item], round_: Round | None = None) -> None:
         # The current context is that of whoever woke the sender. A probe inherits that of its single request.
         context = items[0].outbox.context.copy() if items else None
         task = self.loop.create_task(request, context=context)
         self._tasks.add(task)
-        task.add_done_callback(partial(self._finish, items))
-        return task
+        if round_:
+            round_.requests.add(task)
+        task.add_done_callback(partial(self._finish, items, round_))
 
-    def _finish(self, items: list[Item], task: asyncio.Task[None]) -> None:
+    def _finish(self, items: list[Item], round_: Round | None, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if error := asyncio.CancelledError() if task.cancelled() else task.exception():
             if not isinstance(error, Exception):
                 error = WeirError(f"the request was interrupted: {error!r}", is_outcome_unknown=True)
             for item in items:
                 item.outbox.fail(error)
-        if task in self._round:
-            self._round.remove(task)
-            if not self._round:
+        if round_:
+            round_.requests.remove(task)
+            if not round_.requests:
+                self._rounds.end(round_, time.monotonic())
                 self._advance()
 
 
