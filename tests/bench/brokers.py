@@ -41,7 +41,7 @@ class Broker(Server):
 
     def peer_port(self, caller: int, target: int) -> int:
         """Where one node reaches another."""
-        return self.links.port(caller, target) if self.links else self.peer_ports[target]
+        return self.peer_links.port(caller, target) if self.peer_links else self.peer_ports[target]
 
     def start_node(self, command: list[object], port: int) -> None:
         self.launch(Process(command, self.home / f"log-{port}")).wait_for_port(port)

@@ -53,7 +53,7 @@ def plan_of(side: Side, load: Load, server: WeirServe | Broker) -> dict[str, obj
 def bytes_between_nodes(server: WeirServe | Broker) -> float:
     nodes = server.pids()[:NODES]
     # A link sends each byte a second time.
-    return bytes_between([*nodes, server.links.pid]) / 2 if server.links else bytes_between(nodes)
+    return bytes_between([*nodes, server.peer_links.pid]) / 2 if server.peer_links else bytes_between(nodes)
 
 
 def costs_so_far(server: WeirServe | Broker, backend: int, pages: int) -> Figures:
@@ -73,7 +73,7 @@ def run(options: Namespace, side: Side, language: str, load: Load, turn: int) ->
     with Home(options.directory) as home, contextlib.ExitStack() as started:
         server = server_of(side, home, turn)
         if options.cloud:
-            server.links = started.enter_context(modelled_cloud(home, server.peer_ports))
+            server.peer_links = started.enter_context(modelled_cloud(home, server.peer_ports))
         started.callback(server.kill)
         server.start()
         server.settle()

@@ -47,6 +47,9 @@ class Waits:
             self._due.append(due)
             self._waited.append(ended - due)
 
+    def count(self, start: float, end: float) -> int:
+        return sum(start <= due < end for due in self._due)
+
     def percentile(self, percent: float, start: float, end: float) -> float:
         """In seconds, of the requests that were due between two monotonic times. Ask once the load has ended."""
         waits = sorted(waited for due, waited in zip(self._due, self._waited, strict=True) if start <= due < end)
@@ -73,6 +76,8 @@ class RunningReplies:
     def __init__(self, ports: Sequence[int], replies: int, old_names: Sequence[str] = ()) -> None:
         self.appends = Waits()
         self.creates = Waits()
+        # The attempts that were to be repeated, as after a 429.
+        self.refused_creates = Waits()
         self.reloads = Waits()
         # The statuses of appends that were refused for good, as after the writer timeout. Each ends its reply.
         self.refusals: list[int] = []
@@ -109,10 +114,20 @@ class RunningReplies:
     def create(self, due: float, on_created: Callable[[str], None]) -> None:
         name = new_name()
 
-        def work() -> None:
-            self._repeat(lambda client: client.request("PUT", name, None, CREATE_HEADERS), f"{name} to be created")
-            self.creates.add(due, time.monotonic())
+        def attempt(client: Client) -> bool:
+            began = time.monotonic()
+            # An overloaded cluster would take minutes for those that still wait.
+            if began >= self.stopped_at:
+                return True
+            if not client.request("PUT", name, None, CREATE_HEADERS):
+                self.refused_creates.add(began, time.monotonic())
+                return False
             on_created(name)
+            return True
+
+        def work() -> None:
+            self._repeat(attempt, f"{name} to be created")
+            self.creates.add(due, time.monotonic())
 
         self._requests.submit(work).add_done_callback(self._note_error)
 

@@ -8,12 +8,13 @@ import subprocess
 import sys
 import time
 from collections import defaultdict
+from dataclasses import replace
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
-from weir_kit import Failure
+from weir_kit import GP3, Failure
 
 import peers
 from cloud_cluster import CloudCluster, Fill, Layout, cloud_cluster, kept_fill
@@ -22,7 +23,7 @@ from large_replicas import GIB, MIB, Side, parse_side, print_row
 from options import positive
 from processes import Home
 from reply_data import TOKEN_BYTES, TOKENS_PER_REPLY, TTL
-from running_replies import BATCHES_PER_REPLY, TICK_S, RunningReplies
+from running_replies import BATCHES_PER_REPLY, TICK_S, TOKENS_PER_BATCH, RunningReplies
 from side_by_side import turns
 from stored_replies import store
 from usage import machine_cpu_seconds
@@ -58,9 +59,9 @@ def time_start(cluster: CloudCluster) -> float:
     return time.monotonic() - began
 
 
-def measure(cluster: CloudCluster, fill: Fill, replies: int, seconds: int) -> Figures:
+def measure(cluster: CloudCluster, fill: Fill, replies: int, seconds: int, iops: int) -> Figures:
     store_expiring(cluster, replies, WARM_UP_S + seconds)
-    cluster.slow_down()
+    cluster.slow_down(replace(GP3, operations_per_s=iops))
     with RunningReplies(cluster.ports, replies, fill.names) as load:
         time.sleep(WARM_UP_S)
         start = time.monotonic()
@@ -71,16 +72,20 @@ def measure(cluster: CloudCluster, fill: Fill, replies: int, seconds: int) -> Fi
         cpu_s = machine_cpu_seconds() - cpu_s
         counts = [disk.counts().since(earlier) for disk, earlier in zip(cluster.disks, before, strict=True)]
     busiest = max(counts, key=lambda each: each.reads + each.writes)
-    payload_bytes = replies / REPLY_S * seconds * TOKENS_PER_REPLY * TOKEN_BYTES
+    tokens = load.appends.count(start, end) * TOKENS_PER_BATCH
+    refused = load.refused_creates.count(start, end)
     return {
+        "Tokens stored per second": tokens / seconds,
         "A batch's p50, ms": load.appends.percentile(50, start, end) * 1000,
         "A batch's p99, ms": load.appends.percentile(99, start, end) * 1000,
         "A create's p99, ms": load.creates.percentile(99, start, end) * 1000,
         "A reload's p99, ms": load.reloads.percentile(99, start, end) * 1000,
-        "Replies that were refused": len(load.refusals),
+        "Creates that were refused, per second": refused / seconds,
+        "A refusal's p99, ms": load.refused_creates.percentile(99, start, end) * 1000 if refused else 0,
+        "Replies that were cut off": len(load.refusals),
         "Disk operations per second": (busiest.reads + busiest.writes) / seconds,
         "Of those, reads": busiest.reads / seconds,
-        "Bytes written per byte": busiest.written_bytes / payload_bytes,
+        "Bytes written per byte": busiest.written_bytes / (tokens * TOKEN_BYTES),
         "Busy cores": cpu_s / seconds,
         "A start after a kill, s": time_start(cluster),
     }
@@ -94,7 +99,7 @@ def run(options: argparse.Namespace, side: Side, replies: int) -> Figures:
         Home(options.directory) as home,
         cloud_cluster(side.weir, home, fill, capacity, options.memory_mib * MIB) as cluster,
     ):
-        return measure(cluster, fill, replies, options.seconds)
+        return measure(cluster, fill, replies, options.seconds, options.iops)
 
 
 def compare(options: argparse.Namespace, replies: int) -> None:
@@ -120,6 +125,7 @@ def parse_options() -> argparse.Namespace:
     add("--stored", type=positive, default=150_000, help="replies that the nodes hold (default: %(default)s)")
     add("--runs", type=positive, default=3, help="runs per side (default: %(default)s)")
     add("--seconds", type=positive, default=64, help="the length of a run (default: %(default)s)")
+    add("--iops", type=positive, default=GP3.operations_per_s, help="of each disk (default: %(default)s)")
     add("--memory-mib", type=positive, default=512, help="each node's limit (default: %(default)s)")
     add("--fills", type=Path, help="a directory that keeps filled clusters for later runs, by the sides' names")
     add("--directory", type=Path, help="where the disks' data is kept (default: the system's)")

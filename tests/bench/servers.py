@@ -26,7 +26,7 @@ class Server:
         self.load_args = []
         # Where its nodes listen for each other, and the modelled links that they use to get there.
         self.peer_ports: list[int] = []
-        self.links: Links | None = None
+        self.peer_links: Links | None = None
 
     def __enter__(self):
         return self

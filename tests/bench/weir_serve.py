@@ -75,8 +75,8 @@ class WeirServe(Server):
             node.tls = self.tls
             if cgroups:
                 node.wrapper = cgroups[index].launcher()
-            if self.links:
-                self.links.attach(index, node)
+            if self.peer_links:
+                self.peer_links.attach(index, node)
             self.launch(node)
         for node in self.nodes:
             node.wait_until_ready()
