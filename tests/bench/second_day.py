@@ -37,7 +37,7 @@ Figures = dict[str, float]
 
 
 def store_expiring(cluster: CloudCluster, replies: int, seconds: int) -> None:
-    """Stores replies that expire as fast as the load begins new ones. Returns when the first is due."""
+    """Stores replies that expire as fast as a load of this many begins new ones. Returns when the first is due."""
     rate = replies / REPLY_S
     count = round(rate * seconds)
     first = time.time() + 5 + count * len(cluster.nodes) / STORED_PER_S
@@ -60,7 +60,8 @@ def time_start(cluster: CloudCluster) -> float:
 
 
 def measure(cluster: CloudCluster, fill: Fill, replies: int, seconds: int, iops: int) -> Figures:
-    store_expiring(cluster, replies, WARM_UP_S + seconds)
+    # A reply takes about one operation per second, so no more than that can have run the day before.
+    store_expiring(cluster, min(replies, iops), WARM_UP_S + seconds)
     cluster.slow_down(replace(GP3, operations_per_s=iops))
     with RunningReplies(cluster.ports, replies, fill.names) as load:
         time.sleep(WARM_UP_S)
