@@ -320,7 +320,14 @@ impl ReplicatedState for StreamsState {
         if let (Some(prefetcher), Some(store)) = (&self.prefetcher, store)
             && let Some(store) = store.replica()
         {
-            prefetcher.prefetch(&self, needs_of(commands, |name| store.is_in_memtable(name)));
+            let needs = needs_of(commands, |name| store.is_in_memtable(name));
+            // Closing a replica waits until nothing holds its state.
+            let state = Arc::downgrade(&self);
+            prefetcher.prefetch(needs, move |need| {
+                if let Some(state) = state.upgrade() {
+                    let _ = state.store().replica().map(|store| prefetch::read(store, need));
+                }
+            });
         }
     }
 

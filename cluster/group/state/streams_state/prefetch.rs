@@ -16,7 +16,6 @@ use weir_protocol::{StreamName, Timestamp};
 use weir_storage::StorageError;
 use weir_storage::contract::Replication;
 
-use super::StreamsState;
 use crate::limits::EXPIRED_PER_COMMAND;
 
 /// How many threads of a node may read. With more, the journal's writes would queue behind them.
@@ -49,19 +48,16 @@ impl Prefetcher {
     }
 
     /// Begins to read, unless all readers are busy. Does not block.
-    pub(super) fn prefetch(&self, state: &Arc<StreamsState>, needs: Vec<Need>) {
+    pub(super) fn prefetch(&self, needs: Vec<Need>, read: impl Fn(&Need) + Clone + Send + 'static) {
         let turns = std::iter::from_fn(|| Arc::clone(&self.0).try_acquire_owned().ok());
         let turns = Vec::from_iter(turns.take(needs.len().div_ceil(STREAMS_PER_READER)));
         let readers = turns.len();
         for (reader, turn) in turns.into_iter().enumerate() {
             // All readers go through the entries in the order in which they will be applied.
             let share = Vec::from_iter(needs.iter().skip(reader).step_by(readers).cloned());
-            let state = Arc::downgrade(state);
+            let read = read.clone();
             drop(blocking(move || {
-                // Closing a replica waits until nothing holds its state.
-                for (need, state) in share.iter().zip(std::iter::from_fn(|| state.upgrade())) {
-                    let _ = state.store().replica().map(|store| read(store, need));
-                }
+                share.iter().for_each(read);
                 drop(turn);
             }));
         }
@@ -95,7 +91,7 @@ pub(super) fn needs_of(commands: &mut dyn Iterator<Item = Bytes>, is_in_memory: 
     needs
 }
 
-fn read(store: &dyn Replication, need: &Need) -> Result<(), StorageError> {
+pub(super) fn read(store: &dyn Replication, need: &Need) -> Result<(), StorageError> {
     match need {
         Need::Stream { name, producer } => {
             StreamName::new(name).map_or(Ok(()), |name| store.prefetch(&name, producer.as_deref()))
