@@ -42,7 +42,10 @@ pub(super) async fn watch_disk_load(manager: Arc<ReplicaManager>) {
             }
             limits.note(context.node, Duration::ZERO);
         }
-        metrics::gauge!(AT_LIMIT).set(f64::from(limits.age(context.node).is_some()));
+        let is_at_limit = limits.age(context.node).is_some();
+        // Refusals lower the load only as running streams end, and those must not wait until then.
+        manager.options().memtables.allow_overdraft(is_at_limit);
+        metrics::gauge!(AT_LIMIT).set(f64::from(is_at_limit));
         metrics::counter!(DISK_MILLISECONDS).absolute(disk_time.as_millis() as u64);
         if load.busy_share > 0.0 {
             sleep(BUSY_INTERVAL).await;

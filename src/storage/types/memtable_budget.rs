@@ -4,7 +4,7 @@
 //! out, each batch flushes its own store, which slows writers down to the speed of the disk.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::types::limits::MAX_MEMTABLE_BYTES;
 
@@ -13,6 +13,7 @@ pub struct MemtableBudget {
     limit_bytes: u64,
     used_bytes: AtomicU64,
     stores: AtomicU64,
+    allows_overdraft: AtomicBool,
     request_flush: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -23,6 +24,7 @@ impl MemtableBudget {
             limit_bytes,
             used_bytes: AtomicU64::new(0),
             stores: AtomicU64::new(0),
+            allows_overdraft: AtomicBool::new(false),
             request_flush: Box::new(request_flush),
         })
     }
@@ -47,10 +49,28 @@ impl MemtableBudget {
         memtable_bytes >= MAX_MEMTABLE_BYTES || self.used_bytes() >= self.limit_bytes / 8 * 7
     }
 
+    /// Sets whether batches go on until the memtables take twice the limit. An owner that is lowering the load gains time by it.
+    pub fn allow_overdraft(&self, is_allowed: bool) {
+        self.allows_overdraft.store(is_allowed, Ordering::Relaxed);
+    }
+
     /// Whether the owner should [flush](crate::contract::Caches::flush) a memtable of this size.
     pub fn is_flush_due(&self, memtable_bytes: u64) -> bool {
         memtable_bytes >= MAX_MEMTABLE_BYTES / 2
             || (self.used_bytes() >= self.limit_bytes / 2 && self.is_worth_flushing(memtable_bytes))
+    }
+
+    fn overdraft_limit_bytes(&self) -> u64 {
+        self.limit_bytes.saturating_mul(2)
+    }
+
+    /// From this size on, batches wait for a flush.
+    fn waiting_bytes(&self) -> u64 {
+        if self.allows_overdraft.load(Ordering::Relaxed) {
+            self.overdraft_limit_bytes()
+        } else {
+            self.limit_bytes
+        }
     }
 
     /// Small memtables are exempt, so that a quiet store does not wait for the disk because of a busy one. Together they
@@ -85,12 +105,12 @@ impl BudgetShare {
 
     /// Whether the memtables may take this much more while they cannot be flushed.
     pub(crate) fn may_overdraw(&self, bytes: u64) -> bool {
-        self.budget.used_bytes() + bytes <= self.budget.limit_bytes.saturating_mul(2)
+        self.budget.used_bytes() + bytes <= self.budget.overdraft_limit_bytes()
     }
 
     /// Whether the store's writer has to flush.
     pub(crate) fn is_exceeded(&self) -> bool {
-        self.budget.used_bytes() >= self.budget.limit_bytes && self.budget.is_worth_flushing(self.bytes)
+        self.budget.used_bytes() >= self.budget.waiting_bytes() && self.budget.is_worth_flushing(self.bytes)
     }
 }
 

@@ -95,6 +95,20 @@ fn batch_over_the_budget_waits_only_for_the_write_that_has_begun() {
 }
 
 #[test]
+fn overdraft_lets_batches_go_on_until_twice_the_limit() {
+    let budget = MemtableBudget::new(2 * MIB, || ());
+    let (store, _dir) = sharing(&budget);
+    budget.allow_overdraft(true);
+    (0..3).for_each(|_| append(&store));
+    assert!(budget.used_bytes() >= 3 * MIB);
+    append(&store);
+    assert_eq!(budget.used_bytes(), 0);
+    budget.allow_overdraft(false);
+    (0..2).for_each(|_| append(&store));
+    assert_eq!(budget.used_bytes(), 0);
+}
+
+#[test]
 fn small_appends_take_about_the_memory_of_their_payload() {
     let budget = MemtableBudget::new(4 * MIB, || ());
     let (store, _dir) = sharing(&budget);
