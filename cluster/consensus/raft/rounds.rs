@@ -6,10 +6,11 @@
 //! for them, twice as long as the last one took at most. Otherwise they would split into two rounds of half the size.
 //!
 //! Waiting only helps while CPU time is short. It is therefore limited in proportion to the scheduling delay: how long a ready
-//! task waits to be run. A node with CPU time to spare does not wait, however slow its disk or network is.
+//! task waits to be run. A node with CPU time to spare does not wait, however slow its disk or network is. Where even the
+//! shortest round is spent on those, waiting costs a write milliseconds, so only a node that is far behind does it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::errors::Fatal;
@@ -28,6 +29,12 @@ const DELAYS_PER_ROUND: u32 = 200;
 
 /// With a shorter scheduling delay, a node has CPU time to spare.
 const BUSY_DELAY: Duration = Duration::from_micros(25);
+
+/// A round that is never shorter than this waits for disks and links. The client packages have the same threshold.
+const SLOW_ROUND: Duration = Duration::from_micros(1500);
+
+/// Replaces [`BUSY_DELAY`] then. It is more than one pause of the process can cause.
+const BUSY_DELAY_OF_SLOW_ROUNDS: Duration = Duration::from_micros(400);
 
 /// The longest that a slow group, or one without a quorum, delays the next round.
 const MAX_WAIT: Duration = Duration::from_millis(20);
@@ -49,8 +56,34 @@ pub struct Rounds {
     queue: mpsc::UnboundedSender<Queued>,
     /// Has one more reference for each command in flight.
     in_flight: Arc<()>,
-    /// Whether the last round had several commands.
-    is_dense: Arc<AtomicBool>,
+    recent: Arc<Recent>,
+}
+
+/// What the last rounds were like.
+#[derive(Default)]
+struct Recent {
+    /// Whether the last one had several commands.
+    is_dense: AtomicBool,
+    /// The shortest time that a command has taken, in microseconds. Longer ones let it grow slowly.
+    shortest_us: AtomicU64,
+}
+
+impl Recent {
+    fn record(&self, took: Duration) {
+        let before = self.shortest_us.load(Ordering::Relaxed);
+        let grown = before + before / 64 + 1;
+        let shortest_us = u128::from(grown).min(took.as_micros()) as u64;
+        self.shortest_us.store(shortest_us, Ordering::Relaxed);
+    }
+
+    /// The scheduling delay from which rounds wait for each other.
+    fn busy_delay(&self) -> Duration {
+        if Duration::from_micros(self.shortest_us.load(Ordering::Relaxed)) >= SLOW_ROUND {
+            BUSY_DELAY_OF_SLOW_ROUNDS
+        } else {
+            BUSY_DELAY
+        }
+    }
 }
 
 /// A command on its way to a replica's log.
@@ -84,7 +117,16 @@ struct Queued {
 /// Counts a command as in flight until it is dropped.
 pub(super) struct Ticket {
     _in_flight: Arc<()>,
-    _done: Option<oneshot::Sender<()>>,
+    done: Option<oneshot::Sender<()>>,
+    proposed_at: Instant,
+    recent: Arc<Recent>,
+}
+
+impl Ticket {
+    /// Ends a command that was applied. One that has failed says nothing about the time of a round.
+    pub(super) fn finish(self) {
+        self.recent.record(self.proposed_at.elapsed());
+    }
 }
 
 impl Rounds {
@@ -92,12 +134,12 @@ impl Rounds {
     /// that the clock does not show.
     pub fn new(unseen_delay: Duration) -> (Self, impl Future<Output = ()> + Send) {
         let (queue, queued) = mpsc::unbounded_channel();
-        let is_dense = Arc::default();
-        let task = chained(run(queued, Arc::clone(&is_dense), unseen_delay));
+        let recent = Arc::default();
+        let task = chained(run(queued, Arc::clone(&recent), unseen_delay));
         let rounds = Self {
             queue,
             in_flight: Arc::default(),
-            is_dense,
+            recent,
         };
         (rounds, task)
     }
@@ -105,14 +147,16 @@ impl Rounds {
     /// Proposes a command with the next round, or at once if it is alone. If the replica has stopped, its responder is
     /// dropped, which the caller sees as an error.
     pub(super) async fn propose(&self, handle: &Handle, observer: &Observer, proposal: Proposal) -> Ticket {
-        let is_alone = Arc::strong_count(&self.in_flight) == 1 && !self.is_dense.load(Ordering::Relaxed);
-        let _in_flight = Arc::clone(&self.in_flight);
+        let is_alone = Arc::strong_count(&self.in_flight) == 1 && !self.recent.is_dense.load(Ordering::Relaxed);
+        let mut ticket = Ticket {
+            _in_flight: Arc::clone(&self.in_flight),
+            done: None,
+            proposed_at: Instant::now(),
+            recent: Arc::clone(&self.recent),
+        };
         if is_alone {
             let _ = proposal.send(&handle.raft, &handle.gate).await;
-            return Ticket {
-                _in_flight,
-                _done: None,
-            };
+            return ticket;
         }
         let (sender, done) = oneshot::channel();
         handle.log.backlog().expect_entries();
@@ -124,14 +168,12 @@ impl Rounds {
             proposal,
             done,
         });
-        Ticket {
-            _in_flight,
-            _done: Some(sender),
-        }
+        ticket.done = Some(sender);
+        ticket
     }
 }
 
-async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBool>, unseen_delay: Duration) {
+async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, recent: Arc<Recent>, unseen_delay: Duration) {
     let mut scheduling_delay = Duration::ZERO;
     // `usual_commands` is a moving average of one round plus what was queued meanwhile: all writers that are active.
     let mut usual_commands = 0.0;
@@ -151,14 +193,14 @@ async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBoo
             fill(&mut round, &mut queue, wanted, deadline).await;
         }
         last_commands = round.len();
-        is_dense.store(round.len() > 1, Ordering::Relaxed);
+        recent.is_dense.store(round.len() > 1, Ordering::Relaxed);
         let is_large = round
             .iter()
             .any(|queued| queued.proposal.command.0.len() >= LARGE_COMMAND_BYTES);
         let limit = if is_large {
             None
         } else {
-            wait_limit(scheduling_delay + unseen_delay)
+            wait_limit(scheduling_delay + unseen_delay, recent.busy_delay())
         };
         // Without followers, a round costs less than the wait for a fuller one.
         let should_fill = round.len() > 1 && round.iter().any(|queued| queued.has_followers);
@@ -207,9 +249,9 @@ fn fill_time(took: Duration, limit: Duration) -> Duration {
 }
 
 /// How long the next round may wait for the current one.
-fn wait_limit(scheduling_delay: Duration) -> Option<Duration> {
+fn wait_limit(scheduling_delay: Duration, busy_delay: Duration) -> Option<Duration> {
     let max_wait = (scheduling_delay * DELAYS_PER_STARVED_ROUND).clamp(MAX_WAIT, MAX_STARVED_WAIT);
-    (scheduling_delay >= BUSY_DELAY).then(|| max_wait.min(scheduling_delay * DELAYS_PER_ROUND))
+    (scheduling_delay >= busy_delay).then(|| max_wait.min(scheduling_delay * DELAYS_PER_ROUND))
 }
 
 #[cfg(test)]
@@ -218,10 +260,23 @@ mod tests {
 
     #[test]
     fn wait_is_bounded_and_only_on_busy_node() {
-        assert_eq!(wait_limit(Duration::from_micros(5)), None);
-        assert_eq!(wait_limit(Duration::from_micros(300)), Some(MAX_WAIT));
-        assert_eq!(wait_limit(Duration::from_millis(1)), Some(2 * MAX_WAIT));
-        assert_eq!(wait_limit(Duration::from_millis(10)), Some(MAX_STARVED_WAIT));
+        let limit = |micros| wait_limit(Duration::from_micros(micros), BUSY_DELAY);
+        assert_eq!(limit(5), None);
+        assert_eq!(limit(300), Some(MAX_WAIT));
+        assert_eq!(limit(1000), Some(2 * MAX_WAIT));
+        assert_eq!(limit(10_000), Some(MAX_STARVED_WAIT));
+    }
+
+    #[test]
+    fn rounds_that_are_always_slow_wait_only_on_a_node_that_is_far_behind() {
+        let recent = Recent::default();
+        let limit = |micros| wait_limit(Duration::from_micros(micros), recent.busy_delay());
+        (0..1000).for_each(|_| recent.record(Duration::from_millis(3)));
+        assert_eq!((limit(300), limit(500)), (None, Some(MAX_WAIT)));
+        // A quick one shows that the others were spent in queues.
+        recent.record(Duration::from_micros(500));
+        (0..50).for_each(|_| recent.record(Duration::from_millis(3)));
+        assert_eq!(limit(300), Some(MAX_WAIT));
     }
 
     #[test]

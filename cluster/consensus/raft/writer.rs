@@ -71,9 +71,13 @@ impl Writer {
         Ok(async move {
             // Unused, but openraft logs a warning if it is dropped.
             let _committed = committed;
-            let _ticket = ticket;
             match applied.await {
-                Ok(Ok(response)) => Ok(response.data),
+                Ok(Ok(response)) => {
+                    if let Some(ticket) = ticket {
+                        ticket.finish();
+                    }
+                    Ok(response.data)
+                }
                 Ok(Err(error)) => {
                     backlog.resume();
                     Err(client_write_error(error))
