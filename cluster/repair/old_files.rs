@@ -2,6 +2,7 @@
 //!
 //! Only the operating system has links and mount points, so the code for those calls it directly.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::unix::fs::symlink;
@@ -22,6 +23,9 @@ use crate::replicas::{GROUPS_DIR, is_marked_as_kept, mark_as_kept, store_file};
 
 /// Has a subdirectory for each former node, named by its UUID.
 const DIR: &str = "damaged";
+
+/// The directories of a node. Each may be on another disk.
+const NODE_DIRS: [&str; 3] = [GROUPS_DIR, META_DIR, JOURNAL_DIR];
 
 /// Space for a new journal's first segments.
 const JOURNAL_BYTES: u64 = 192 << 20;
@@ -49,14 +53,31 @@ impl OldFiles {
 
     fn all(disk: &Arc<dyn Disk>, data_dir: &Path) -> Vec<Self> {
         let names = disk.list(&data_dir.join(DIR)).unwrap_or_default();
-        let uuids = names.iter().filter_map(|name| name.parse().ok());
-        uuids.map(|uuid| Self::of(disk, data_dir, uuid)).collect()
+        let mut uuids = BTreeSet::from_iter(names.iter().filter_map(|name| name.parse().ok()));
+        uuids.extend(all_elsewhere(&**disk, data_dir).into_iter().map(|(uuid, _)| uuid));
+        uuids.into_iter().map(|uuid| Self::of(disk, data_dir, uuid)).collect()
     }
 
-    /// The directory of all former nodes' files, if there are any.
+    /// A directory with former nodes' files, if there is any.
     pub(crate) fn remaining(disk: &Arc<dyn Disk>, data_dir: &Path) -> Option<PathBuf> {
         let dir = data_dir.join(DIR);
-        disk.list(&dir).ok()?.first().map(|_| dir)
+        if disk.list(&dir).is_ok_and(|names| !names.is_empty()) {
+            return Some(dir);
+        }
+        all_elsewhere(&**disk, data_dir).pop().map(|(_, dir)| dir)
+    }
+
+    /// Links to the files on other disks again. Those outlast a removal of this directory, or of its whole disk.
+    fn restore_links(&self) -> io::Result<()> {
+        self.disk.create_dir(&self.path)?;
+        for name in NODE_DIRS {
+            let aside = self.data_dir.join(name).join(self.name_elsewhere());
+            let link = self.path.join(name);
+            if self.disk.metadata(&aside).is_ok() && self.disk.metadata(&link).is_err() {
+                symlink(fs::canonicalize(aside)?, link)?;
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the files of all former nodes. A recovery removes those nodes without a rebuild, so the files may be the last copy
@@ -67,6 +88,7 @@ impl OldFiles {
 
     /// Marks the files, so that only an operator deletes them.
     pub(crate) fn keep(&self) -> io::Result<()> {
+        self.restore_links()?;
         mark_as_kept(&*self.disk, &self.path)
     }
 
@@ -147,7 +169,7 @@ impl OldFiles {
         {
             self.disk.remove(&file)?;
         }
-        for name in [GROUPS_DIR, META_DIR, JOURNAL_DIR] {
+        for name in NODE_DIRS {
             let path = self.path.join(name);
             if self.disk.metadata(&path).is_ok_and(|dir| dir.is_link && dir.is_dir)
                 && let Ok(target) = fs::read_link(path)
@@ -170,6 +192,7 @@ impl OldFiles {
     }
 
     fn delete(&self, reason: &str) -> io::Result<()> {
+        self.restore_links()?;
         if self.is_kept() {
             return Ok(());
         }
@@ -185,6 +208,21 @@ impl OldFiles {
 }
 
 const NO_ROOM: &str = "the disk has no room for the files, and every group has a healthy majority";
+
+/// The directories in which former nodes' files were set aside on other disks.
+fn all_elsewhere(disk: &dyn Disk, data_dir: &Path) -> Vec<(NodeUuid, PathBuf)> {
+    let mut found = Vec::new();
+    for dir in NODE_DIRS.map(|name| data_dir.join(name)) {
+        for name in disk.list(&dir).unwrap_or_default() {
+            if let Some((DIR, uuid)) = name.split_once('-')
+                && let Ok(uuid) = uuid.parse()
+            {
+                found.push((uuid, dir.join(&name)));
+            }
+        }
+    }
+    found
+}
 
 /// Whether the node created this entry of one of its directories.
 fn belongs_to_node(disk: &dyn Disk, dir: &Path, name: &str) -> bool {
@@ -338,6 +376,25 @@ mod tests {
         let left = links.map(|(name, _)| RealDisk.list(&data_dir.path().join(name)).unwrap());
         assert_eq!(left, [vec!["2026-12"], vec!["notes.txt"], vec![]]);
         assert_eq!(OldFiles::remaining(&real_disk(), data_dir.path()), None);
+    }
+
+    #[test]
+    fn files_on_another_disk_are_found_without_their_links() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let volume = tempfile::tempdir().unwrap();
+        fs::write(volume.path().join("0000000001.seg"), "x").unwrap();
+        symlink(volume.path(), data_dir.path().join(JOURNAL_DIR)).unwrap();
+        let uuid = uuid::Uuid::new_v4().to_string().parse().unwrap();
+        OldFiles::of(&real_disk(), data_dir.path(), uuid).set_aside().unwrap();
+        fs::remove_dir_all(data_dir.path().join(DIR)).unwrap();
+
+        let remaining = || OldFiles::remaining(&real_disk(), data_dir.path());
+        assert!(remaining().unwrap().join("0000000001.seg").exists());
+        for files in OldFiles::all(&real_disk(), data_dir.path()) {
+            files.delete("of a test").unwrap();
+        }
+        assert_eq!(remaining(), None);
+        assert_eq!(RealDisk.list(volume.path()).unwrap(), Vec::<String>::new());
     }
 
     #[test]
