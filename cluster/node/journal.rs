@@ -24,6 +24,8 @@ const MAX_SEGMENTS: usize = 9;
 const SIZING_INTERVAL: Duration = Duration::from_secs(1);
 const QUIET_ROUNDS: u64 = 60;
 
+const FREE_BYTES: &str = "weir_journal_free_bytes";
+
 /// The same disk twice, unless the journal has a volume of its own.
 #[derive(Clone)]
 struct Spaces {
@@ -114,15 +116,34 @@ pub(super) async fn open_journal(
 
 /// Fits the journal to the load and the disk, until it is dropped.
 async fn keep_fitted(journal: Weak<Journal>, spaces: Spaces, limits: LogLimits) {
+    metrics::describe_gauge!(FREE_BYTES, "free space on the journal's own volume");
+    let mut was_full = false;
     for round in 1_u64.. {
         let Some(journal) = journal.upgrade() else { return };
         fit_to_disk(&journal, &spaces, limits);
+        was_full = report_own_volume(&spaces, was_full);
         if round.is_multiple_of(QUIET_ROUNDS) {
             journal.rest_if_quiet();
         }
         drop(journal);
         rest(SIZING_INTERVAL).await;
     }
+}
+
+/// All other reports are about the stores' disk. Returns whether the journal has a volume of its own that is full.
+fn report_own_volume(spaces: &Spaces, was_full: bool) -> bool {
+    if Arc::ptr_eq(&spaces.journal, &spaces.stores) {
+        return false;
+    }
+    let Some(room) = spaces.journal.room() else {
+        return false;
+    };
+    metrics::gauge!(FREE_BYTES).set(room.free_bytes as f64);
+    let is_full = room.free_bytes < room.journal_limit_bytes();
+    if is_full && !was_full {
+        tracing::warn!(room.free_bytes, "the journal's own volume is full: enlarge it");
+    }
+    is_full
 }
 
 fn fit_to_disk(journal: &Journal, spaces: &Spaces, limits: LogLimits) {

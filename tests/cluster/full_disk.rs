@@ -228,6 +228,9 @@ fn journal_keeps_to_the_space_of_its_own_volume() {
     let create = || client.put(weir.stream_url("first")).send().unwrap();
     assert_refused(create());
     assert!(disk.free_bytes() >= 32 << 20, "the journal has used its reserve");
+    eventually("the log names the volume", || {
+        weir.log().contains("the journal's own volume is full")
+    });
 
     disk.remove("ballast");
     eventually("writes are taken", || create().status() == 201);
