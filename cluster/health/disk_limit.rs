@@ -39,6 +39,8 @@ const EXTRA_PER_SECOND: f64 = 5.0;
 pub(crate) struct StoreLoad {
     /// Whether batches will soon have to wait for a flush.
     pub(crate) is_memory_full: bool,
+    /// Whether streams with many bytes each are what fills the memtables.
+    pub(crate) is_mostly_bulk: bool,
     /// The streams that have changed since the stores' last checkpoints.
     pub(crate) changed_streams: u64,
     /// The part of the last seconds in which the stores have waited for the disk.
@@ -47,7 +49,8 @@ pub(crate) struct StoreLoad {
 
 impl StoreLoad {
     pub(crate) fn is_at_disk_limit(self) -> bool {
-        self.is_memory_full && self.changed_streams >= MANY_STREAMS && self.busy_share >= BUSY_SHARE
+        let has_many_small_streams = self.changed_streams >= MANY_STREAMS && !self.is_mostly_bulk;
+        self.is_memory_full && has_many_small_streams && self.busy_share >= BUSY_SHARE
     }
 }
 
@@ -129,14 +132,16 @@ mod tests {
 
     #[test]
     fn limit_needs_full_memtables_many_streams_and_a_busy_disk() {
-        for (case, is_memory_full, changed_streams, busy_share, expected) in [
-            ("too many replies", true, 5000, 0.9, true),
-            ("a long checkpoint that keeps up", false, 5000, 1.0, false),
-            ("an import into a few streams", true, 20, 1.0, false),
-            ("a lack of CPU time", true, 5000, 0.3, false),
+        for (case, is_memory_full, is_mostly_bulk, changed_streams, busy_share, expected) in [
+            ("too many replies", true, false, 5000, 0.9, true),
+            ("a long checkpoint that keeps up", false, false, 5000, 1.0, false),
+            ("many appends to a few streams", true, false, 20, 1.0, false),
+            ("an import beside many replies", true, true, 5000, 1.0, false),
+            ("a lack of CPU time", true, false, 5000, 0.3, false),
         ] {
             let load = StoreLoad {
                 is_memory_full,
+                is_mostly_bulk,
                 changed_streams,
                 busy_share,
             };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weir_consensus::raft::rest;
+use weir_storage::contract::Replication;
 
 use crate::health::StoreLoad;
 use crate::limits::HOUSEKEEPING_INTERVAL;
@@ -56,17 +57,20 @@ pub(super) async fn watch_disk_load(manager: Arc<ReplicaManager>) {
 }
 
 fn store_load(manager: &ReplicaManager, busy_share: f64) -> StoreLoad {
-    let mut largest_bytes = 0;
-    let mut changed_streams = 0;
-    for local in manager.groups().iter().filter_map(|group| group.host.local()) {
-        local.machine.with_replica_store(|store| {
-            largest_bytes = store.memtable_bytes().max(largest_bytes);
-            changed_streams += store.changed_streams();
-        });
-    }
+    let memtables = &manager.options().memtables;
+    let groups = manager.groups();
+    let each_store = |measure: fn(&dyn Replication) -> u64| {
+        let replicas = groups.iter().filter_map(|group| group.host.local());
+        replicas.map(move |local| local.machine.with_replica_store(measure))
+    };
+    let largest_bytes = each_store(|store| store.memtable_bytes()).max().unwrap_or(0);
+    let is_memory_full = memtables.is_nearly_exhausted(largest_bytes);
     StoreLoad {
-        is_memory_full: manager.options().memtables.is_nearly_exhausted(largest_bytes),
-        changed_streams,
+        is_memory_full,
+        // This takes longer to find out, and matters only then.
+        is_mostly_bulk: is_memory_full
+            && each_store(|store| store.bulk_bytes()).sum::<u64>() > memtables.used_bytes() / 2,
+        changed_streams: each_store(|store| store.changed_streams()).sum(),
         busy_share,
     }
 }

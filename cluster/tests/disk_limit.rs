@@ -100,8 +100,9 @@ async fn new_streams_are_refused_at_the_limit_and_running_ones_go_on() {
         assert!(created.iter().all(Result::is_ok));
     }
     assert!(!refuses_streams(&nodes[0]).await, "the memtables have room");
-    for _ in 0..32 {
-        append(&nodes[0], "running/0", &"x".repeat(256 << 10)).await;
+    let text = "x".repeat(7 << 10);
+    for some in running.chunks(100) {
+        join_all(some.iter().map(|stream| append(&nodes[0], stream.as_str(), &text))).await;
     }
 
     for node in &nodes {

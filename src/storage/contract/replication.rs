@@ -124,6 +124,11 @@ pub trait Caches {
     /// About how much memory the changes take that a checkpoint would write.
     fn memtable_bytes(&self) -> u64;
 
+    /// How much of that belongs to streams which have received hundreds of kilobytes each. Looks at all rows in memory.
+    fn bulk_bytes(&self) -> u64 {
+        0
+    }
+
     /// Whether a memtable has this stream's record, so that a command finds it without the disk.
     fn is_in_memtable(&self, _name: &str) -> bool {
         false

@@ -30,6 +30,9 @@ const COPIED_BELOW_BYTES: usize = crate::rules::SHARED_FROM_BYTES;
 /// memory of its payload, and a larger one would cost too much to copy for each append.
 const JOINED_BELOW_BYTES: usize = 2048;
 
+/// Writing this much of one stream costs a disk more of its bandwidth than of its operations.
+const BULK_BYTES: u64 = 256 << 10;
+
 /// The merged [`Mutations`] of many batches, with the same fields.
 #[derive(Clone, Default)]
 pub(super) struct Memtable {
@@ -141,7 +144,7 @@ impl Memtable {
         let closed = BTreeSet::from_iter(records.filter(|record| record.closed).map(|record| record.id));
         let candidates = self.rows.iter().map(|(id, rows)| Candidate {
             id: *id,
-            bytes: rows.values().map(|row| OVERHEAD_BYTES + row.memory_bytes()).sum(),
+            bytes: memory_of(rows),
             is_closed: closed.contains(id),
         });
         let mut taken = Self::default();
@@ -176,10 +179,20 @@ impl Memtable {
         self.bytes
     }
 
+    /// See [`crate::contract::Caches::bulk_bytes`].
+    pub(super) fn bulk_bytes(&self) -> u64 {
+        let sizes = self.rows.values().map(memory_of);
+        sizes.filter(|bytes| *bytes >= BULK_BYTES).sum()
+    }
+
     /// Payload that was added, in bytes.
     pub(super) fn payload_bytes(&self) -> u64 {
         self.payload_bytes
     }
+}
+
+fn memory_of(rows: &OrdMap<u64, Arc<Row>>) -> u64 {
+    rows.values().map(|row| OVERHEAD_BYTES + row.memory_bytes()).sum()
 }
 
 /// Adds a row to those of its stream. Returns by how much their memory has grown.

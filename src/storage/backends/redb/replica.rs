@@ -175,6 +175,10 @@ impl Caches for RedbStorage {
         })
     }
 
+    fn bulk_bytes(&self) -> u64 {
+        self.store.bulk_bytes()
+    }
+
     fn changed_streams(&self) -> u64 {
         self.store.changed_streams()
     }

@@ -153,6 +153,8 @@ struct Layers {
     lazy_bytes: u64,
     /// The records in those commits.
     lazy_streams: u64,
+    /// Grows whenever an earlier view of the file no longer fits under these memtables.
+    file_generation: u64,
     share: Option<BudgetShare>,
     /// Used in views when there is no immutable memtable.
     empty: Arc<Memtable>,
@@ -236,8 +238,8 @@ impl Store {
 
     /// Replaces the open file with a copy. Only the thread that writes to the file may call this.
     pub(super) fn switch_to(&self, copy: OpenFile) {
-        // A view begins under this lock, over what is in the file.
-        let _layers = self.layers();
+        let mut layers = self.layers();
+        layers.file_generation += 1;
         *self.open.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(copy);
         self.forget_reusable();
     }
@@ -274,6 +276,7 @@ impl Store {
         self.reusable_bytes.store(0, Ordering::Relaxed);
     }
 
+    /// Threads of the async runtime take this lock, so nothing may wait for the disk under it.
     fn layers(&self) -> MutexGuard<'_, Layers> {
         // No code under this lock can panic halfway.
         self.layers.lock().unwrap_or_else(PoisonError::into_inner)
@@ -285,9 +288,16 @@ impl Store {
             let view = self.shared_view(&file)?;
             return Ok(self.layers().over(view));
         }
-        let layers = self.layers();
-        // The view begins under the lock, so every memtable that `layers` no longer holds is in the file.
-        Ok(layers.over(FileView::begin(&self.open())?))
+        loop {
+            let generation = self.layers().file_generation;
+            // This waits while redb syncs a file that has grown.
+            let view = FileView::begin(&self.open());
+            let layers = self.layers();
+            // Otherwise the view may lack a memtable that `layers` no longer holds.
+            if layers.file_generation == generation {
+                return Ok(layers.over(view?));
+            }
+        }
     }
 
     fn shared_view(&self, file: &File) -> Result<Arc<FileView>, StorageError> {
@@ -531,6 +541,12 @@ impl Store {
         layers.lazy_streams + (being_written + layers.active.streams.len()) as u64
     }
 
+    /// See [`crate::contract::Caches::bulk_bytes`].
+    pub(super) fn bulk_bytes(&self) -> u64 {
+        let memtables = self.layers().over(());
+        memtables.memtable.bulk_bytes() + memtables.lower.memtable.bulk_bytes()
+    }
+
     /// Waits until no other thread writes to the file.
     pub(super) fn lock_file(&self) -> Result<RwLockWriteGuard<'_, File>, StorageError> {
         let mut file = self.file.write().map_err(|_| StorageError::panicked())?;
@@ -587,6 +603,7 @@ impl Store {
         }
         let mut layers = self.layers();
         layers.immutable = None;
+        layers.file_generation += 1;
         self.publish_size(&mut layers);
         if end == End::Lazy {
             layers.lazy_bytes += memtable.payload_bytes();

@@ -109,6 +109,18 @@ fn overdraft_lets_batches_go_on_until_twice_the_limit() {
 }
 
 #[test]
+fn only_streams_with_many_bytes_count_as_bulk() {
+    let (store, _dir) = sharing(&MemtableBudget::new(8 * MIB, || ()));
+    let bulk_bytes = || crate::contract::Caches::bulk_bytes(&store);
+    append_bytes(&store, 100_000);
+    assert_eq!(bulk_bytes(), 0);
+    append(&store);
+    assert!(bulk_bytes() > MIB);
+    let _pending = crate::contract::Caches::try_checkpoint(&store, Bytes::new()).unwrap();
+    assert!(bulk_bytes() > MIB, "a memtable counts until it is written");
+}
+
+#[test]
 fn small_appends_take_about_the_memory_of_their_payload() {
     let budget = MemtableBudget::new(4 * MIB, || ());
     let (store, _dir) = sharing(&budget);

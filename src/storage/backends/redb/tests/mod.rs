@@ -3,6 +3,6 @@
 mod budget;
 mod cached_read;
 pub(super) mod may_block;
-mod measured;
 #[cfg(target_os = "linux")]
 mod reclaim;
+mod waiting;

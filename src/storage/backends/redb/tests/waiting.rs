@@ -1,4 +1,4 @@
-//! A store on a full disk is measured before it is copied. That reads all of it, and checkpoints must not wait for it.
+//! One thread waits for the disk, and others must not wait for that thread.
 
 use std::cell::RefCell;
 use std::io;
@@ -9,16 +9,29 @@ use std::thread;
 use std::time::Duration;
 
 use ::redb::StorageBackend;
+use weir_protocol::StreamName;
 
 use super::may_block::{append, create};
 use crate::backends::redb::{RealFiles, RedbOptions, RedbStorage, StoreFiles};
 use crate::compat::storage::Storage as _;
+use crate::types::moment::Moment;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Signals the sender, and then waits on the receiver.
+type Gate = (Sender<()>, Receiver<()>);
+
 thread_local! {
-    /// The thread's next read of a file signals the sender, and then waits on the receiver.
-    static GATE: RefCell<Option<(Sender<()>, Receiver<()>)>> = const { RefCell::new(None) };
+    /// For the thread's next read of a file, and for its next sync.
+    static READ_GATE: RefCell<Option<Gate>> = const { RefCell::new(None) };
+    static SYNC_GATE: RefCell<Option<Gate>> = const { RefCell::new(None) };
+}
+
+fn pass(gate: Option<Gate>) {
+    if let Some((reached, go_on)) = gate {
+        reached.send(()).unwrap();
+        go_on.recv().unwrap();
+    }
 }
 
 #[derive(Debug)]
@@ -59,10 +72,7 @@ impl StorageBackend for GatedFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        if let Some((reached, go_on)) = GATE.take() {
-            reached.send(()).unwrap();
-            go_on.recv().unwrap();
-        }
+        pass(READ_GATE.take());
         self.0.read(offset, out)
     }
 
@@ -71,6 +81,7 @@ impl StorageBackend for GatedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        pass(SYNC_GATE.take());
         self.0.sync_data()
     }
 
@@ -79,9 +90,8 @@ impl StorageBackend for GatedFile {
     }
 }
 
-#[test]
-fn checkpoint_does_not_wait_for_measurement() {
-    let dir = tempfile::tempdir().unwrap();
+/// A store with more in its memtable than its cache and its file hold.
+fn filled(dir: &tempfile::TempDir) -> Arc<RedbStorage> {
     let options = RedbOptions {
         path: dir.path().join("store.redb"),
         cache_bytes: 1 << 20,
@@ -89,16 +99,47 @@ fn checkpoint_does_not_wait_for_measurement() {
     };
     let storage = Arc::new(RedbStorage::open_in(&options, Arc::new(GatedFiles)).unwrap());
     create(&storage);
-    // More than the cache holds.
     for _ in 0..16 {
         append(&storage);
     }
+    storage
+}
+
+/// The async runtime asks these questions.
+#[test]
+fn memtables_can_be_looked_at_while_a_read_waits_for_a_growing_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = &filled(&dir);
+    let ((reached, has_reached), (go_on, may_go_on)) = (channel(), channel());
+    let (done, is_done) = channel();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            SYNC_GATE.set(Some((reached, may_go_on)));
+            storage.checkpoint().unwrap();
+        });
+        has_reached.recv_timeout(TIMEOUT).unwrap();
+        let read = scope.spawn(|| storage.head(&StreamName::new("s").unwrap(), Moment::default()));
+        // Nothing tells when the read has begun to wait.
+        thread::sleep(Duration::from_millis(200));
+        scope.spawn(move || done.send((storage.store.is_in_memtable("s"), storage.store.changed_streams())));
+        let seen = is_done.recv_timeout(TIMEOUT);
+        go_on.send(()).unwrap();
+        assert_eq!(seen, Ok((true, 1)));
+        assert_eq!(read.join().unwrap().unwrap().next_offset.position(), 16 << 20);
+    });
+}
+
+/// A store on a full disk is measured before it is copied, which reads all of it.
+#[test]
+fn checkpoint_does_not_wait_for_measurement() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = filled(&dir);
     storage.checkpoint().unwrap();
 
     let ((reached, has_reached), (go_on, may_go_on)) = (channel(), channel());
     let measured = Arc::clone(&storage);
     let measuring = thread::spawn(move || {
-        GATE.set(Some((reached, may_go_on)));
+        READ_GATE.set(Some((reached, may_go_on)));
         measured.replica().unwrap().shrink()
     });
     has_reached.recv_timeout(TIMEOUT).unwrap();
