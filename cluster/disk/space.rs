@@ -115,6 +115,11 @@ impl Room {
     }
 }
 
+/// Whether a folder in a directory is a mount point, or a link to another file system.
+pub(crate) fn is_on_another_disk(disk: &dyn Disk, dir: &Path, folder: &Path) -> bool {
+    matches!((disk.metadata(dir), disk.metadata(folder)), (Ok(outer), Ok(inner)) if outer.device != inner.device)
+}
+
 impl DiskSpace {
     pub(crate) fn of(disk: Arc<dyn Disk>, dir: &Path) -> Self {
         Self {
@@ -131,8 +136,7 @@ impl DiskSpace {
     /// The disk of a folder in the data directory. That is this one, unless the folder is a link or a mount point.
     pub(crate) fn of_folder(self: &Arc<Self>, folder: &Path) -> Arc<Self> {
         if let Some((disk, dir)) = &self.dir
-            && let (Ok(outer), Ok(inner)) = (disk.metadata(dir), disk.metadata(folder))
-            && outer.device != inner.device
+            && is_on_another_disk(&**disk, dir, folder)
         {
             Arc::new(Self::of(Arc::clone(disk), folder))
         } else {

@@ -11,6 +11,7 @@ use weir_journal::{Disk, Identity as Owner, Journal, Options};
 
 use super::Threads;
 use super::data_directory::DataDirectory;
+use super::journal_volume;
 use super::memory::MemoryBudget;
 use super::options::OpenError;
 use crate::background::Supervisor;
@@ -23,8 +24,6 @@ const MAX_SEGMENTS: usize = 9;
 /// How often the journal's segments are fitted to the disk, and for how many such rounds it must be quiet to count as idle.
 const SIZING_INTERVAL: Duration = Duration::from_secs(1);
 const QUIET_ROUNDS: u64 = 60;
-
-const FREE_BYTES: &str = "weir_journal_free_bytes";
 
 /// The same disk twice, unless the journal has a volume of its own.
 #[derive(Clone)]
@@ -104,6 +103,12 @@ pub(super) async fn open_journal(
         index_bytes: memory.journal_index_bytes(),
         most: log_room,
     };
+    // A full disk must not keep the node from starting.
+    if !data_dir.in_memory
+        && let Err(error) = journal_volume::record(&*data_dir.disk, &data_dir.dir)
+    {
+        tracing::warn!(%error, "cannot record whether the journal has a volume of its own");
+    }
     // Before any replica is opened, as that would purge what it has kept for others.
     fit_to_disk(&journal, &spaces, limits);
     let sized = (Arc::downgrade(&journal), spaces);
@@ -116,34 +121,19 @@ pub(super) async fn open_journal(
 
 /// Fits the journal to the load and the disk, until it is dropped.
 async fn keep_fitted(journal: Weak<Journal>, spaces: Spaces, limits: LogLimits) {
-    metrics::describe_gauge!(FREE_BYTES, "free space on the journal's own volume");
     let mut was_full = false;
     for round in 1_u64.. {
         let Some(journal) = journal.upgrade() else { return };
         fit_to_disk(&journal, &spaces, limits);
-        was_full = report_own_volume(&spaces, was_full);
+        if !Arc::ptr_eq(&spaces.journal, &spaces.stores) {
+            was_full = journal_volume::report(&spaces.journal, was_full);
+        }
         if round.is_multiple_of(QUIET_ROUNDS) {
             journal.rest_if_quiet();
         }
         drop(journal);
         rest(SIZING_INTERVAL).await;
     }
-}
-
-/// All other reports are about the stores' disk. Returns whether the journal has a volume of its own that is full.
-fn report_own_volume(spaces: &Spaces, was_full: bool) -> bool {
-    if Arc::ptr_eq(&spaces.journal, &spaces.stores) {
-        return false;
-    }
-    let Some(room) = spaces.journal.room() else {
-        return false;
-    };
-    metrics::gauge!(FREE_BYTES).set(room.free_bytes as f64);
-    let is_full = room.free_bytes < room.journal_limit_bytes();
-    if is_full && !was_full {
-        tracing::warn!(room.free_bytes, "the journal's own volume is full: enlarge it");
-    }
-    is_full
 }
 
 fn fit_to_disk(journal: &Journal, spaces: &Spaces, limits: LogLimits) {

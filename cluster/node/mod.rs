@@ -14,6 +14,7 @@
 //! | `readmit` | Decides whether another damaged node may rejoin |
 //! | `attempts` | Lets a node start again on the same peer port |
 //! | `journal` | Opens the journal |
+//! | `journal_volume` | Watches over a journal that has a volume of its own |
 //! | `meta_replica` | Opens the replica of the meta group |
 //! | `memory` | Divides the node's memory among caches and queues |
 //! | `flush` | Flushes memtables in the background |
@@ -32,6 +33,7 @@ mod dispatch;
 mod flush;
 mod force_new_cluster;
 mod journal;
+mod journal_volume;
 mod memory;
 mod meta_replica;
 mod open;

@@ -20,6 +20,7 @@ use super::dispatch::MemberParts;
 use super::flush::flush_memtables;
 use super::force_new_cluster::ForceMarker;
 use super::journal::open_journal;
+use super::journal_volume::check_mounted;
 use super::memory::MemoryBudget;
 use super::meta_replica::{Meta, open_machine};
 use super::options::{Failure, NodeOptions, NodeSetup, OpenError};
@@ -71,6 +72,9 @@ impl Node {
 
     async fn open_or_rejoin(setup: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
         setup.options.platform.threads.enter();
+        if setup.options.storage != StorageKind::Memory {
+            check_mounted(&*setup.options.platform.disk, &setup.options.data_dir)?;
+        }
         // Only redb is replicated.
         if setup.options.storage != StorageKind::Redb {
             let opened = Self::attempt(setup, forces_new_cluster, false).await;

@@ -232,12 +232,27 @@ fn journal_keeps_to_the_space_of_its_own_volume() {
         weir.log().contains("the journal's own volume is full")
     });
 
+    let metrics = client.get(format!("{}/metrics", weir.admin_url)).send().unwrap();
+    assert!(metrics.text().unwrap().contains("\nweir_journal_free_bytes "));
+
     disk.remove("ballast");
     eventually("writes are taken", || create().status() == 201);
     let mut writer = Writer::create(&client, &weir, 0);
     assert_eq!(writer.send(&client).status(), 200);
     writer.acknowledged += 1;
     weir.kill();
+
+    let (link, unmounted) = (scratch.path().join("journal"), scratch.path().join("unmounted"));
+    std::fs::rename(&link, &unmounted).unwrap();
+    let mut early = weir_test_kit::commands::weir(&["dev", "--storage", "redb", "--data-dir"]);
+    early.arg(scratch.path());
+    for flag in ["--listen", "--admin-listen", "--peer-listen"] {
+        early.args([flag, "127.0.0.1:0"]);
+    }
+    let refusal = String::from_utf8(early.output().unwrap().stderr).unwrap();
+    assert!(refusal.contains("the journal's volume is not mounted"), "{refusal}");
+    std::fs::rename(&unmounted, &link).unwrap();
+
     weir.restart();
     writer.url = weir.stream_url("full/0");
     check(&client, &weir, &[writer]);

@@ -264,8 +264,10 @@ def groups() -> Iterator[Case]:
 
     case = Case("a disk has too few operations").set("weir_disk_at_limit", 1, "weir-1")
     summary = "the disk of weir-1 has too few operations per second for the load"
-    yield case.fires("WeirDiskAtLimit", 12, summary, instance="weir-1")
-    yield Case("a disk is at its limit for a moment").set("weir_disk_at_limit", 1, "weir-1", 10, 11)
+    yield case.fires("WeirDiskAtLimit", 10, summary, instance="weir-1")
+    case = Case("a disk is at its limit now and then").set("weir_disk_at_limit", 1, "weir-1", 10, 11)
+    case.set("weir_disk_at_limit", 1, "weir-1", 18, 19)
+    yield case.fires("WeirDiskAtLimit", 10, summary, end=29, instance="weir-1")
 
     case = Case("a copy keeps starting over").set(restarts, 3, "weir-1")
     summary = "the copy of a replica to weir-1 has started over 3 times"
@@ -328,6 +330,9 @@ def disks() -> Iterator[Case]:
     yield case.fires("WeirNodeRejoined", 81, summary, end=141, instance="weir-1")
 
     case = Case("a disk is full").set("weir_refuses_writes", 1, "weir-1", end=20)
+    yield case.fires("WeirNoRoom", 11, "weir-1 refuses writes for lack of disk space (507)", end=20, instance="weir-1")
+    case = Case("a journal's own volume is full").set("weir_journal_free_bytes", 4 * GB, start=0)
+    case.set("weir_journal_free_bytes", 10**6, "weir-1", end=20)
     yield case.fires("WeirNoRoom", 11, "weir-1 refuses writes for lack of disk space (507)", end=20, instance="weir-1")
 
     summary = "the volume of weir-1 will be full within a day at this rate"

@@ -194,7 +194,8 @@ groups:
           runbook_url: src/docs/runbook.md#weirnoderejoined
 
       - alert: WeirNoRoom
-        expr: weir_refuses_writes == 1
+        # With a full volume of its own, a journal refuses writes only in bursts.
+        expr: weir_refuses_writes == 1 or weir_journal_free_bytes < 128 * 2^20
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -260,9 +261,9 @@ groups:
           action: "Every append waits for a majority of such writes. At more than a second leaders change."
           runbook_url: src/docs/runbook.md#weirslowdisk
 
+      # Under a moderate overload, each node reaches its limit only now and then.
       - alert: WeirDiskAtLimit
-        expr: weir_disk_at_limit == 1
-        for: 2m
+        expr: max_over_time(weir_disk_at_limit[10m]) == 1
         labels: { severity: warning }
         annotations:
           summary: "the disk of {{ $labels.instance }} has too few operations per second for the load"

@@ -570,6 +570,8 @@ mod tests {
             "weir_erasure_overdue",
             // tests/cluster/retention.rs checks this.
             "weir_quotas_exceeded",
+            // tests/cluster/full_disk.rs checks this.
+            "weir_journal_free_bytes",
         ];
         let alerts = include_str!("../../../deploy/monitoring/alerts.yaml");
         let dashboard = include_str!("../../../deploy/monitoring/dashboard.json");

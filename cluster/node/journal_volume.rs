@@ -1,0 +1,54 @@
+//! Watches over a journal that has a volume of its own.
+//!
+//! A mount point without its volume looks like a lost journal. The node would rejoin as a new one, with a journal that the volume
+//! hides once it is mounted. So a file in the data directory records that there should be a volume.
+
+use std::io;
+use std::path::Path;
+
+use weir_journal::Disk;
+
+use super::options::OpenError;
+use crate::disk::{DiskSpace, JOURNAL_DIR, has_segments, is_on_another_disk, write_atomically};
+
+const MARKER_FILE: &str = "JOURNAL_VOLUME";
+const FREE_BYTES: &str = "weir_journal_free_bytes";
+
+/// Fails if the journal had a volume at the last start, and has now neither that nor its files.
+pub(super) fn check_mounted(disk: &dyn Disk, data_dir: &Path) -> Result<(), OpenError> {
+    let journal = data_dir.join(JOURNAL_DIR);
+    let marker = data_dir.join(MARKER_FILE);
+    if disk.metadata(&marker).is_err() || is_on_another_disk(disk, data_dir, &journal) || has_segments(disk, &journal) {
+        return Ok(());
+    }
+    Err(OpenError::Replica(format!(
+        "the journal's volume is not mounted at {}: mount it. If it is lost, mount an empty one, or delete {}",
+        journal.display(),
+        marker.display()
+    )))
+}
+
+/// Records where the journal is, once it has been opened.
+pub(super) fn record(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
+    let marker = data_dir.join(MARKER_FILE);
+    let has_volume = is_on_another_disk(disk, data_dir, &data_dir.join(JOURNAL_DIR));
+    match (has_volume, disk.metadata(&marker).is_ok()) {
+        (true, false) => write_atomically(disk, data_dir, MARKER_FILE, b"The journal has a volume of its own.\n"),
+        (false, true) => disk.remove(&marker),
+        _ => Ok(()),
+    }
+}
+
+/// Reports the volume's space, as all other reports are about the stores' disk. Returns whether it is full.
+pub(super) fn report(volume: &DiskSpace, was_full: bool) -> bool {
+    let Some(room) = volume.room() else {
+        return false;
+    };
+    metrics::describe_gauge!(FREE_BYTES, "free space on the journal's own volume");
+    metrics::gauge!(FREE_BYTES).set(room.free_bytes as f64);
+    let is_full = room.free_bytes < room.journal_limit_bytes();
+    if is_full && !was_full {
+        tracing::warn!(room.free_bytes, "the journal's own volume is full: enlarge it");
+    }
+    is_full
+}
