@@ -151,7 +151,9 @@ impl Admin {
         let leaders = groups.iter().filter_map(|group| group.leader_node).chain(meta_leader);
         let unfit_leaders: BTreeSet<u64> = leaders.filter(|node| is_unfit(*node)).collect();
         let replicas = groups.iter().flat_map(|group| &group.replicas);
-        let silent_nodes: BTreeSet<u64> = replicas.filter(|line| !line.answers).map(|line| line.node).collect();
+        // This node refuses requests by what its pings say, and those notice a node's return up to a second later.
+        let is_silent = |line: &&ReplicaLine| !line.answers || self.peers.reachability().is_silent(line.node);
+        let silent_nodes: BTreeSet<u64> = replicas.filter(is_silent).map(|line| line.node).collect();
         let health = self.health();
         let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state), &self.reconciler.space(&state))
             && health.problems.is_empty()

@@ -98,7 +98,8 @@ fn lost_quorum_is_reported_and_requests_fail_fast() {
     cluster.start_all();
     cluster.wait_until_settled();
     assert!(!get("/v1/cluster").contains("weir cluster recover"));
-    assert!(create().send().unwrap().status().is_success());
+    let after = create().send().unwrap();
+    assert!(after.status().is_success(), "{}: {:?}", after.status(), after.text());
     cluster.assert_replicas_equal();
 }
 
