@@ -40,6 +40,24 @@ impl Tier {
     }
 }
 
+/// How often work is tried that somebody waits for.
+const ATTEMPTS: usize = 3;
+
+/// Repeats work that uploads, if the group has interrupted it: any erasure, backup or sweep fences the uploads in flight. The work
+/// must read its inputs again, as a fenced object may have payload that was dropped meanwhile.
+pub(super) async fn repeat_if_interrupted<T, F>(work: impl Fn() -> F) -> Result<T, TierError>
+where
+    F: Future<Output = Result<T, TierError>>,
+{
+    for _ in 1..ATTEMPTS {
+        match work().await {
+            Err(TierError::Group(_)) => {}
+            result => return result,
+        }
+    }
+    work().await
+}
+
 impl GroupTier {
     pub(super) fn id(&self) -> u64 {
         self.group.id()
@@ -205,7 +223,7 @@ impl GroupTier {
         if self.group.reader.read_after_barrier(tier::state).await?.objects > 0 {
             self.collect().await?;
             self.require_location().await?;
-            self.repack_damaged().await?;
+            repeat_if_interrupted(|| self.repack_damaged()).await?;
         }
         if self.has_bucket_state() {
             self.evacuate(&|_| {}).await?.require_complete()?;

@@ -12,6 +12,7 @@ use weir_storage::features::tier::{self, Block, Cut, Extent, MAX_BLOCK_BYTES, OB
 
 use super::cache::spans;
 use super::client::CONFIRMATIONS;
+use super::group::repeat_if_interrupted;
 use super::{GroupTier, TierError};
 
 /// How many lost extents are searched for at a time.
@@ -191,7 +192,11 @@ impl GroupTier {
 
     /// Moves the lost extents whose blocks are in `object`, which has format 2. Returns their payload's size.
     pub(crate) async fn restore_from_backup(&self, object: Bytes, extents: Vec<Extent>) -> Result<u64, TierError> {
-        let offered = extents.clone();
+        repeat_if_interrupted(|| self.restore_from(&object, &extents)).await
+    }
+
+    async fn restore_from(&self, object: &Bytes, extents: &[Extent]) -> Result<u64, TierError> {
+        let offered = extents.to_vec();
         let wanted = self.group.reader.read_after_barrier(move |store| {
             let mut wanted = Vec::new();
             for extent in offered {
@@ -213,7 +218,7 @@ impl GroupTier {
         self.store_found(&mut salvage, 1).await?;
         let restored = wanted.iter().filter(|extent| !salvage.wants(extent));
         let restored_bytes: u64 = restored.map(|extent| extent.end - extent.start).sum();
-        Ok(restored_bytes + self.restore_trimmed(&object, &extents).await?)
+        Ok(restored_bytes + self.restore_trimmed(object, extents).await?)
     }
 
     /// Replaces the lost blocks of which `object` has all that trims have left. Returns the size of that.

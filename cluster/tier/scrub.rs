@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, ObjectId};
 
+use super::group::repeat_if_interrupted;
 use super::listing::count;
 use super::plan::scrub::{LastComparison, next_round};
 use super::restore_blocks::Catalog;
@@ -107,8 +108,8 @@ impl GroupTier {
 
     /// As [`Self::compare`], and searches other objects for what was recorded as lost earlier.
     pub(crate) async fn check(&self) -> Result<(), TierError> {
-        self.compare().await?;
-        self.restore_lost(Catalog::default()).await?;
+        repeat_if_interrupted(|| self.compare()).await?;
+        repeat_if_interrupted(|| self.restore_lost(Catalog::default())).await?;
         Ok(self.catch_up().await?)
     }
 
@@ -163,7 +164,7 @@ impl GroupTier {
         if suspects.is_empty() {
             return Ok(Step { next, damage: None });
         }
-        let damage = damage_of(self.verify_loss(suspects).await)?;
+        let damage = damage_of(repeat_if_interrupted(|| self.verify_loss(suspects.clone())).await)?;
         Ok(Step { next, damage })
     }
 

@@ -1,6 +1,8 @@
 //! Objects of the cold tier that are lost, damaged or stalled: scrubs, readers, backups and repairs.
 
-use std::thread::sleep;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, sleep};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -8,6 +10,7 @@ use weir_test_kit::alarms::{Injected, declare};
 use weir_test_kit::cluster::{Cluster, NODES};
 use weir_test_kit::paths::scratch;
 use weir_test_kit::printed::Printed;
+use weir_test_kit::proxy::Fate;
 use weir_test_kit::s3::{Fault, S3};
 use weir_test_kit::wait::eventually;
 
@@ -136,6 +139,42 @@ fn scrub_reports_lost_objects_and_backup_restores_them() {
     wait_until_tiered(&cluster);
     wait_until_healthy(&cluster);
     cluster.assert_replicas_equal();
+}
+
+#[test]
+fn repair_goes_on_after_its_upload_was_fenced() {
+    let (s3, home) = (S3::start(), scratch());
+    let backup = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
+    let (uploads, gate) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(())));
+    let (counted, awaited) = (Arc::clone(&uploads), Arc::clone(&gate));
+    let (_proxy, variables) = s3.behind(move |head: &str| {
+        if head.starts_with("PUT") && head.lines().next().unwrap().contains("/1/") {
+            counted.fetch_add(1, Ordering::SeqCst);
+            drop(awaited.lock());
+        }
+        Fate::Passes
+    });
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, variables);
+    create(&stream(&cluster, 0, "saved"), &content("saved", 50_000));
+    wait_until_tiered(&cluster);
+    command(&cluster, 0, &["backup", &backup("whole")]).unwrap();
+    declare(Injected::Damage);
+    change_objects(&s3, "<saved>", |_, _| None);
+    command(&cluster, 0, &["scrub"]).unwrap_err();
+
+    uploads.store(0, Ordering::SeqCst);
+    let closed = gate.lock();
+    thread::scope(|scope| {
+        let repair = scope.spawn(|| command(&cluster, 0, &["tier", "repair", "--from", &backup("whole")]));
+        eventually("the repair uploads", || uploads.load(Ordering::SeqCst) == 1);
+        // It fences the uploads in flight before it fails for the lost data.
+        command(&cluster, 1, &["backup", &backup("failed")]).unwrap_err();
+        drop(closed);
+        repair.join().unwrap().unwrap();
+    });
+    assert_eq!(uploads.load(Ordering::SeqCst), 2);
+    assert_holds(&stream(&cluster, 2, "saved"), &content("saved", 50_000));
 }
 
 #[test]
