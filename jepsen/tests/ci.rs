@@ -42,15 +42,36 @@ fn all_runs_of_ci_profile_are_valid() {
     table.lines().for_each(announce);
     assert!(
         output.status.success(),
-        "{}: {}\n{}\nreports: {}",
+        "{}: {}\n{}\nreports: {}\n{}",
         output.status,
         said[0],
         said[1],
-        store.display()
+        store.display(),
+        failed_checks(&store)
     );
     assert!(table.contains(" runs in "), "no run was made: {}", said[0]);
     assert!(took < LIMIT, "the runs took {took:?}");
     assert_bulk_requests_were_made(&store);
+}
+
+/// What the checkers have found. It ends the test's message, as a log may keep only its last lines, and none of the reports.
+fn failed_checks(store: &Path) -> String {
+    let mut lines = Vec::new();
+    for folder in fs::read_dir(store).into_iter().flatten().flatten() {
+        for check in checks_of(&folder.path()).unwrap_or_default() {
+            if check["verdict"] == "invalid" || check["verdict"] == "unknown" {
+                let (name, why, examples) = (&check["name"], &check["why"], &check["examples"]);
+                lines.push(format!("{}: {name} {why} {examples}", folder.file_name().display()));
+            }
+        }
+    }
+    lines.join("\n")
+}
+
+fn checks_of(folder: &Path) -> Option<Vec<Value>> {
+    let results = fs::read(folder.join("results.json")).ok()?;
+    let results: Value = serde_json::from_slice(&results).ok()?;
+    results["checks"].as_array().cloned()
 }
 
 fn assert_bulk_requests_were_made(store: &Path) {
@@ -75,9 +96,7 @@ fn statistics_of(store: &Path, run: &str) -> Value {
     let folder = folders
         .find(|folder| folder.to_string_lossy().ends_with(run))
         .expect(run);
-    let results = fs::read(folder.join("results.json")).expect("the results");
-    let results: Value = serde_json::from_slice(&results).expect("JSON");
-    let checks = results["checks"].as_array().expect("the checks");
+    let checks = checks_of(&folder).expect("the checks");
     let check = checks.iter().find(|check| check["name"] == "run").expect("the checker");
     check["statistics"].clone()
 }
