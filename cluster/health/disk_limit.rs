@@ -1,8 +1,9 @@
 //! Whether a node's disk is at its limit of operations.
 //!
 //! Every stream that changes costs the stores a few scattered pages. With more streams than the disk has operations for, the
-//! memtables fill up, and then all writes wait for seconds. So new streams are refused just before that, and the others go on. A
-//! few streams with many bytes are no such case: refusing new ones would not help, and their own writers are slowed down instead.
+//! memtables fill up, and then all writes wait for seconds. So the memtables may overdraw their budget. That is enough for a long
+//! checkpoint. If they grow further, new streams are refused, and the others go on. A few streams with many bytes are no such case:
+//! refusing new ones would not help, and their own writers are slowed down instead.
 //!
 //! Refused clients try again. If all of them were admitted once the disk has caught up, it would be further behind than before. So
 //! for a while, each node admits new streams only a little faster than it has done on average. Every refusal lowers that average,
@@ -39,6 +40,8 @@ const EXTRA_PER_SECOND: f64 = 5.0;
 pub(crate) struct StoreLoad {
     /// Whether batches will soon have to wait for a flush.
     pub(crate) is_memory_full: bool,
+    /// Whether they will even with an overdraft, unless the load falls.
+    pub(crate) is_memory_overdrawn: bool,
     /// Whether streams with many bytes each are what fills the memtables.
     pub(crate) is_mostly_bulk: bool,
     /// The streams that have changed since the stores' last checkpoints.
@@ -48,9 +51,12 @@ pub(crate) struct StoreLoad {
 }
 
 impl StoreLoad {
+    pub(crate) fn needs_overdraft(self) -> bool {
+        self.is_memory_full && self.changed_streams >= MANY_STREAMS && !self.is_mostly_bulk
+    }
+
     pub(crate) fn is_at_disk_limit(self) -> bool {
-        let has_many_small_streams = self.changed_streams >= MANY_STREAMS && !self.is_mostly_bulk;
-        self.is_memory_full && has_many_small_streams && self.busy_share >= BUSY_SHARE
+        self.needs_overdraft() && self.is_memory_overdrawn && self.busy_share >= BUSY_SHARE
     }
 }
 
@@ -131,22 +137,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limit_needs_full_memtables_many_streams_and_a_busy_disk() {
-        for (case, is_memory_full, is_mostly_bulk, changed_streams, busy_share, expected) in [
-            ("too many replies", true, false, 5000, 0.9, true),
-            ("a long checkpoint that keeps up", false, false, 5000, 1.0, false),
-            ("many appends to a few streams", true, false, 20, 1.0, false),
-            ("an import beside many replies", true, true, 5000, 1.0, false),
-            ("a lack of CPU time", true, false, 5000, 0.3, false),
-        ] {
-            let load = StoreLoad {
-                is_memory_full,
-                is_mostly_bulk,
-                changed_streams,
-                busy_share,
+    fn limit_needs_overdrawn_memtables_many_streams_and_a_busy_disk() {
+        let overdraft_and_limit = |change: fn(&mut StoreLoad)| {
+            let mut too_many_replies = StoreLoad {
+                is_memory_full: true,
+                is_memory_overdrawn: true,
+                is_mostly_bulk: false,
+                changed_streams: 5000,
+                busy_share: 0.9,
             };
-            assert_eq!(load.is_at_disk_limit(), expected, "{case}");
-        }
+            change(&mut too_many_replies);
+            (too_many_replies.needs_overdraft(), too_many_replies.is_at_disk_limit())
+        };
+        assert_eq!(overdraft_and_limit(|_| {}), (true, true));
+        let with_room = overdraft_and_limit(|load| (load.is_memory_full, load.is_memory_overdrawn) = (false, false));
+        assert_eq!(with_room, (false, false));
+        let long_checkpoint = overdraft_and_limit(|load| load.is_memory_overdrawn = false);
+        assert_eq!(long_checkpoint, (true, false));
+        let few_streams = overdraft_and_limit(|load| load.changed_streams = 20);
+        assert_eq!(few_streams, (false, false));
+        let import_beside_replies = overdraft_and_limit(|load| load.is_mostly_bulk = true);
+        assert_eq!(import_beside_replies, (false, false));
+        let lack_of_cpu_time = overdraft_and_limit(|load| load.busy_share = 0.3);
+        assert_eq!(lack_of_cpu_time, (true, false));
     }
 
     #[tokio::test(start_paused = true)]

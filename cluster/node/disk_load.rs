@@ -45,7 +45,8 @@ pub(super) async fn watch_disk_load(manager: Arc<ReplicaManager>) {
         }
         let is_at_limit = limits.age(context.node).is_some();
         // Refusals lower the load only as running streams end, and those must not wait until then.
-        manager.options().memtables.allow_overdraft(is_at_limit);
+        let allows_overdraft = is_at_limit || load.needs_overdraft();
+        manager.options().memtables.allow_overdraft(allows_overdraft);
         metrics::gauge!(AT_LIMIT).set(f64::from(is_at_limit));
         metrics::counter!(DISK_MILLISECONDS).absolute(disk_time.as_millis() as u64);
         if load.busy_share > 0.0 {
@@ -67,6 +68,7 @@ fn store_load(manager: &ReplicaManager, busy_share: f64) -> StoreLoad {
     let is_memory_full = memtables.is_nearly_exhausted(largest_bytes);
     StoreLoad {
         is_memory_full,
+        is_memory_overdrawn: memtables.is_overdrawn(largest_bytes),
         // This takes longer to find out, and matters only then.
         is_mostly_bulk: is_memory_full
             && each_store(|store| store.bulk_bytes()).sum::<u64>() > memtables.used_bytes() / 2,

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use redb::StorageBackend;
 use weir_cluster::{MemoryBudget, Node};
-use weir_protocol::CreateError;
 use weir_protocol::reason::FaultReason;
+use weir_protocol::{CreateError, StreamName};
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 
@@ -68,6 +68,13 @@ async fn refuses_streams(node: &Node) -> bool {
     true
 }
 
+async fn append_to_all(node: &Node, streams: &[StreamName], bytes: usize) {
+    let text = "x".repeat(bytes);
+    for some in streams.chunks(100) {
+        join_all(some.iter().map(|stream| append(node, stream.as_str(), &text))).await;
+    }
+}
+
 fn disk_warnings(node: &Node) -> usize {
     let warnings = node.admin().health().warnings;
     warnings.iter().filter(|text| text.contains("IOPS")).count()
@@ -100,10 +107,11 @@ async fn new_streams_are_refused_at_the_limit_and_running_ones_go_on() {
         assert!(created.iter().all(Result::is_ok));
     }
     assert!(!refuses_streams(&nodes[0]).await, "the memtables have room");
-    let text = "x".repeat(7 << 10);
-    for some in running.chunks(100) {
-        join_all(some.iter().map(|stream| append(&nodes[0], stream.as_str(), &text))).await;
-    }
+    append_to_all(&nodes[0], &running, 6 << 10).await;
+    // The node looks at its memtables once a second, or more often.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(!refuses_streams(&nodes[0]).await, "a checkpoint may take this long");
+    append_to_all(&nodes[0], &running, 4 << 10).await;
 
     for node in &nodes {
         eventually_async("new streams are refused", || refuses_streams(node)).await;

@@ -49,6 +49,11 @@ impl MemtableBudget {
         memtable_bytes >= MAX_MEMTABLE_BYTES || self.used_bytes() >= self.limit_bytes / 8 * 7
     }
 
+    /// As [`Self::is_nearly_exhausted`], for an owner that allows an overdraft. Enough of that is left to lower the load.
+    pub fn is_overdrawn(&self, memtable_bytes: u64) -> bool {
+        memtable_bytes >= MAX_MEMTABLE_BYTES || self.used_bytes() >= self.limit_bytes / 4 * 5
+    }
+
     /// Sets whether batches go on until the memtables take twice the limit. An owner that is lowering the load gains time by it.
     pub fn allow_overdraft(&self, is_allowed: bool) {
         self.allows_overdraft.store(is_allowed, Ordering::Relaxed);
