@@ -121,6 +121,7 @@ pub(super) async fn open_journal(
 
 /// Fits the journal to the load and the disk, until it is dropped.
 async fn keep_fitted(journal: Weak<Journal>, spaces: Spaces, limits: LogLimits) {
+    journal_volume::describe_metrics();
     let mut was_full = false;
     for round in 1_u64.. {
         let Some(journal) = journal.upgrade() else { return };

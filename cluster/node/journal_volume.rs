@@ -39,12 +39,15 @@ pub(super) fn record(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
     }
 }
 
+pub(super) fn describe_metrics() {
+    metrics::describe_gauge!(FREE_BYTES, "free space on the journal's own volume");
+}
+
 /// Reports the volume's space, as all other reports are about the stores' disk. Returns whether it is full.
 pub(super) fn report(volume: &DiskSpace, was_full: bool) -> bool {
     let Some(room) = volume.room() else {
         return false;
     };
-    metrics::describe_gauge!(FREE_BYTES, "free space on the journal's own volume");
     metrics::gauge!(FREE_BYTES).set(room.free_bytes as f64);
     let is_full = room.free_bytes < room.journal_limit_bytes();
     if is_full && !was_full {

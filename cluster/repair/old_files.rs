@@ -18,7 +18,7 @@ use weir_proto::control::replica_problem::Kind;
 
 use super::Repairs;
 use crate::control::{IDENTITY_FILE, in_use};
-use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR};
+use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR, is_on_another_disk};
 use crate::replicas::{GROUPS_DIR, is_marked_as_kept, mark_as_kept, store_file};
 
 /// Has a subdirectory for each former node, named by its UUID.
@@ -132,9 +132,8 @@ impl OldFiles {
 
     /// Whether a directory is a link or a mount point. The new node's files must go there as well.
     fn is_elsewhere(&self, dir: &Path) -> bool {
-        let own_device = self.disk.metadata(&self.data_dir).map(|data_dir| data_dir.device).ok();
-        let dir = self.disk.metadata(dir).unwrap_or_default();
-        dir.is_dir && (dir.is_link || Some(dir.device) != own_device)
+        let metadata = self.disk.metadata(dir).unwrap_or_default();
+        metadata.is_dir && (metadata.is_link || is_on_another_disk(&*self.disk, &self.data_dir, dir))
     }
 
     /// Moves the node's files in `dir` into a subdirectory of `dir`, and returns that. Unrelated files stay in place.
