@@ -2,8 +2,8 @@
 
 import contextlib
 import http.client
-import json
 import random
+import re
 import string
 import uuid
 from collections.abc import Iterator, Sequence
@@ -19,6 +19,9 @@ JSON = {"Content-Type": "application/json"}
 TIMEOUT_S = 60
 # A client repeats its request after these.
 RETRY_STATUSES = (429, 502, 503, 504)
+
+# The start of each line of a bulk response. Parsing whole lines would double the CPU time that the load takes from the nodes.
+_RESULT = re.compile(rb'^\{"item":(\d+),"status":(\d+)', re.MULTILINE)
 
 # Bodies are cut from this, which costs far less than making each. Equal tokens would favour a server that compresses.
 _TEXT_TOKENS = 20_000
@@ -71,10 +74,12 @@ class Client:
             if response.status in RETRY_STATUSES:
                 response.read()
                 return
-            while (line := response.readline()).endswith(b"\n"):
-                result = json.loads(line)
-                if result["status"] not in RETRY_STATUSES:
-                    yield result["item"], result["status"]
+            unfinished = b""
+            while received := response.read1():
+                lines, _, unfinished = (unfinished + received).rpartition(b"\n")
+                for index, status in _RESULT.findall(lines):
+                    if int(status) not in RETRY_STATUSES:
+                        yield int(index), int(status)
             response.close()
 
     def _send(self, method: str, path: str, body: str | None, headers: dict[str, str]) -> http.client.HTTPResponse:
