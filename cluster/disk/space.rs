@@ -22,6 +22,8 @@ use weir_consensus::blocking::blocking;
 use weir_consensus::raft::{LogRoom, rest};
 use weir_journal::{Capacity, Disk, DiskFile, Metadata};
 
+use super::damage::JOURNAL_DIR;
+
 /// The fraction of the disk that is reserved for writes accepted earlier, within bounds.
 const RESERVED_PART: u64 = 16;
 const MIN_RESERVED_BYTES: u64 = 32 << 20;
@@ -142,6 +144,18 @@ impl DiskSpace {
         } else {
             Arc::clone(self)
         }
+    }
+
+    /// The journal's disk, if that is not this one.
+    pub(crate) fn journal_volume(&self) -> Option<Self> {
+        let (disk, dir) = self.dir.as_ref()?;
+        let journal = dir.join(JOURNAL_DIR);
+        is_on_another_disk(&**disk, dir, &journal).then(|| Self::of(Arc::clone(disk), &journal))
+    }
+
+    /// As [`Self::has_plenty`], for this disk and for the journal's.
+    pub(crate) fn has_plenty_on_all_volumes(&self) -> bool {
+        self.has_plenty() && self.journal_volume().is_none_or(|volume| volume.has_plenty())
     }
 
     /// Registers the function that returns how much the stores' memtables hold. Only the first registration counts.

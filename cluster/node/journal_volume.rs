@@ -9,34 +9,35 @@ use std::path::Path;
 use weir_journal::Disk;
 
 use super::options::OpenError;
-use crate::disk::{DiskSpace, JOURNAL_DIR, has_segments, is_on_another_disk, write_atomically};
+use crate::disk::{DiskSpace, JOURNAL_DIR, is_on_another_disk, write_atomically};
 
 const MARKER_FILE: &str = "JOURNAL_VOLUME";
 const FREE_BYTES: &str = "weir_journal_free_bytes";
 
-/// Fails if the journal had a volume at the last start, and has now neither that nor its files.
+/// Fails if the journal had a volume at the last start, and has none now. Files below the mount point may be those of an
+/// older journal.
 pub(super) fn check_mounted(disk: &dyn Disk, data_dir: &Path) -> Result<(), OpenError> {
     let journal = data_dir.join(JOURNAL_DIR);
     let marker = data_dir.join(MARKER_FILE);
-    if disk.metadata(&marker).is_err() || is_on_another_disk(disk, data_dir, &journal) || has_segments(disk, &journal) {
+    if disk.metadata(&marker).is_err() || is_on_another_disk(disk, data_dir, &journal) {
         return Ok(());
     }
     Err(OpenError::Replica(format!(
-        "the journal's volume is not mounted at {}: mount it. If it is lost, mount an empty one, or delete {}",
+        "the journal's volume is not mounted at {}: mount it. If it is lost, mount an empty one. To go on without a \
+         volume, delete {}",
         journal.display(),
         marker.display()
     )))
 }
 
-/// Records where the journal is, once it has been opened.
+/// Records that the journal has a volume, once it has been opened there.
 pub(super) fn record(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
     let marker = data_dir.join(MARKER_FILE);
     let has_volume = is_on_another_disk(disk, data_dir, &data_dir.join(JOURNAL_DIR));
-    match (has_volume, disk.metadata(&marker).is_ok()) {
-        (true, false) => write_atomically(disk, data_dir, MARKER_FILE, b"The journal has a volume of its own.\n"),
-        (false, true) => disk.remove(&marker),
-        _ => Ok(()),
+    if !has_volume || disk.metadata(&marker).is_ok() {
+        return Ok(());
     }
+    write_atomically(disk, data_dir, MARKER_FILE, b"The journal has a volume of its own.\n")
 }
 
 pub(super) fn describe_metrics() {

@@ -180,10 +180,13 @@ impl OldFiles {
         Ok(())
     }
 
-    /// Deletes the files unless the disk has room for a rebuild beside them. Returns whether they are kept. The caller must have
+    /// Deletes the files unless the disks have room for a rebuild beside them. Returns whether they are kept. The caller must have
     /// just confirmed that the cluster can do without them.
     pub(crate) fn keep_if_room(&self, space: &DiskSpace) -> io::Result<bool> {
-        let is_kept = space.has_room_for(allocated_bytes(&*self.disk, &self.path.join(GROUPS_DIR)) + JOURNAL_BYTES);
+        let store_bytes = allocated_bytes(&*self.disk, &self.path.join(GROUPS_DIR));
+        let journal_volume = space.journal_volume();
+        let is_kept = space.has_room_for(store_bytes + JOURNAL_BYTES)
+            && journal_volume.is_none_or(|volume| volume.has_room_for(JOURNAL_BYTES));
         if !is_kept {
             self.delete(NO_ROOM)?;
         }
@@ -321,7 +324,7 @@ impl Repairs {
         loop {
             sleep(ROUND_PAUSE).await;
             let state = self.state();
-            if !self.manager.context().disk.has_plenty()
+            if !self.manager.context().disk.has_plenty_on_all_volumes()
                 && let Some((former, _)) = state.node_by_uuid(uuid)
                 && self.check_majorities(&state, former).await.is_ok()
             {

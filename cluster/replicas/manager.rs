@@ -215,7 +215,7 @@ impl ReplicaManager {
 
     /// Whether all groups accept writes that need space.
     pub(crate) fn has_space(&self) -> bool {
-        self.context().disk.has_plenty() && self.groups().iter().all(|group| group.host.has_space())
+        self.context().disk.has_plenty_on_all_volumes() && self.groups().iter().all(|group| group.host.has_space())
     }
 
     pub(crate) fn groups(&self) -> Vec<Arc<Group>> {

@@ -244,6 +244,12 @@ fn journal_keeps_to_the_space_of_its_own_volume() {
 
     let (link, unmounted) = (scratch.path().join("journal"), scratch.path().join("unmounted"));
     std::fs::rename(&link, &unmounted).unwrap();
+    // The files of an older journal may have been left below the mount point.
+    std::fs::create_dir(&link).unwrap();
+    let names = std::fs::read_dir(&unmounted).unwrap();
+    for name in names.map(|entry| entry.unwrap().file_name()) {
+        std::fs::write(link.join(name), "").unwrap();
+    }
     let mut early = weir_test_kit::commands::weir(&["dev", "--storage", "redb", "--data-dir"]);
     early.arg(scratch.path());
     for flag in ["--listen", "--admin-listen", "--peer-listen"] {
@@ -251,12 +257,42 @@ fn journal_keeps_to_the_space_of_its_own_volume() {
     }
     let refusal = String::from_utf8(early.output().unwrap().stderr).unwrap();
     assert!(refusal.contains("the journal's volume is not mounted"), "{refusal}");
+    std::fs::remove_dir_all(&link).unwrap();
     std::fs::rename(&unmounted, &link).unwrap();
 
     weir.restart();
     writer.url = weir.stream_url("full/0");
     check(&client, &weir, &[writer]);
     drop(weir);
+}
+
+#[test]
+fn node_with_a_full_journal_volume_hands_over_its_groups() {
+    let disk = match Disk::mount(DISK_BYTES) {
+        Ok(disk) => disk,
+        Err(reason) => {
+            announce(&format!("a full journal volume of three: SKIPPED: {reason}"));
+            return;
+        }
+    };
+    let scratch = scratch();
+    let dirs = Vec::from_iter(["1", "2", "3"].map(|name| scratch.path().join(name)));
+    std::fs::create_dir(&dirs[0]).unwrap();
+    std::os::unix::fs::symlink(disk.path(), dirs[0].join("journal")).unwrap();
+    let cluster = Cluster::start_in(scratch, dirs, &[]);
+    let client = http().timeout(REQUEST_TIMEOUT).build().unwrap();
+    let groups_of_first = || {
+        let url = format!("{}/v1/cluster/groups", cluster.admin_urls()[1]);
+        let list: serde_json::Value = serde_json::from_str(&client.get(url).send().unwrap().text().unwrap()).unwrap();
+        let groups = list["groups"].as_array().unwrap().iter();
+        groups.filter(|group| group["leader_node"] == 1).count()
+    };
+    eventually("the first node leads", || groups_of_first() > 0);
+    disk.take_all("rest");
+    eventually("it leads nothing", || groups_of_first() == 0);
+    disk.remove("rest");
+    eventually("it leads again", || groups_of_first() > 0);
+    drop(cluster);
 }
 
 #[test]
