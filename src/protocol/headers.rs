@@ -62,6 +62,8 @@ pub const WEIR_MESSAGE_LENGTHS: &str = "weir-message-lengths";
 pub const WEIR_ABANDONED: &str = "weir-abandoned";
 /// Weir's own: the stream's content type, on an SSE response.
 pub const WEIR_CONTENT_TYPE: &str = "weir-content-type";
+/// Weir's own: the code of a problem, on a response to HEAD.
+pub const WEIR_PROBLEM: &str = "weir-problem";
 /// Weir's own: retention by size.
 pub const WEIR_RETAIN_BYTES: &str = "weir-retain-bytes";
 /// Weir's own: retention by age.

@@ -15,7 +15,7 @@ pub(crate) async fn handle(app: &App, request: &Parts) -> Result<Response, Probl
     let consistency = request::consistency(&request.headers, &Query::of(&request.uri))?;
     let expected = conditions::incarnation(&request.headers)?;
     let result = head(app, &name, consistency, expected).await;
-    result.map_err(|problem| problem.about(&name))
+    result.map_err(|problem| problem.about(&name).without_body())
 }
 
 async fn head(

@@ -24,7 +24,7 @@ const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
      stream-expires-at, stream-sse-data-encoding, producer-epoch, producer-seq, producer-expected-seq, \
      producer-received-seq, www-authenticate, stream-incarnation, stream-earliest-offset, weir-retain-bytes, \
      weir-retain-seconds, stream-start-offset, stream-snapshot-offset, x-request-id, weir-writer-timeout, \
-     weir-start-timeout, weir-abandoned, weir-content-type, weir-end-offset",
+     weir-start-timeout, weir-abandoned, weir-content-type, weir-end-offset, weir-problem",
 );
 
 /// How long a browser may cache a preflight's response: a day, in seconds.

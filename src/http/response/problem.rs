@@ -235,6 +235,12 @@ impl Problem {
         }
     }
 
+    /// Names the problem in a header. A client could not tell it from another server's otherwise.
+    pub(crate) fn without_body(self) -> Self {
+        let (_, slug, _) = self.code.row();
+        self.with_text(weir_protocol::headers::WEIR_PROBLEM, &slug)
+    }
+
     /// Closes the connection after this response. HTTP/2 has no such header.
     pub(crate) fn closing_connection(self, version: Version) -> Self {
         match version {

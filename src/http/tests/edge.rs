@@ -49,10 +49,20 @@ async fn every_response_has_cors_and_security_headers() {
             "producer-received-seq",
             "weir-start-timeout",
             "weir-end-offset",
+            "weir-problem",
         ] {
             assert!(exposed.contains(&header), "{header}");
         }
     }
+}
+
+#[tokio::test]
+async fn head_names_a_missing_stream_but_no_wrong_path() {
+    let front = Front::new();
+    let missing = front.send("HEAD", "/v1/stream/missing", &[], "").await;
+    assert_eq!(missing.header("weir-problem"), "stream-not-found");
+    let wrong = front.send("HEAD", "/v2/stream/missing", &[], "").await;
+    assert!(!wrong.headers.contains_key("weir-problem"));
 }
 
 #[tokio::test]
