@@ -1,11 +1,13 @@
 // Replies of any events: the cases that both packages share, and the way of an event from memory to its page.
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
+import { createServer } from "node:http"
 import { Weir } from "weir-client"
+import { listen } from "../kit/node/ports.mjs"
 import { until } from "../kit/node/waiting.mjs"
 import { describe, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
 
-const { cases } = JSON.parse(readFileSync("events.json"))
+const { cases, outages, strangers } = JSON.parse(readFileSync("events.json"))
 const OPENING = "retry: 500\n\n"
 const PATIENT = { writerTimeoutSeconds: 600 }
 const hang = () => new Promise(() => {})
@@ -59,15 +61,20 @@ function freezable({ onBody, ...options } = {}) {
 const WAYS = {
   async begin(client, name, generate, errors, instant) {
     let ended
-    const sent = await sentBy(client.replies.begin(name, generate, { ...PATIENT, instant, onEnd: (reply) => (ended = reply), onError: (error) => errors.push(error) }))
+    const finished = []
+    const callbacks = { onEnd: (reply) => (ended = reply), onFinish: (reply) => finished.push(reply), onError: (error) => errors.push(error) }
+    const sent = await sentBy(client.replies.begin(name, generate, { ...PATIENT, instant, ...callbacks }))
     assert.deepEqual(ended, await weir.replies.read(name))
+    assert.deepEqual(finished, [{ ...ended, isStored: true }])
     return [sent, ended.state]
   },
   "begin, not instant": (...parameters) => WAYS.begin(...parameters, false),
   async write(client, name, generate, errors) {
     await weir.replies.reserve(name, PATIENT)
     const sent = sentBy(await weir.replies.resume(name))
-    const state = await client.replies.write(name, generate).catch((error) => (errors.push(error), "failed"))
+    const finished = []
+    const state = await client.replies.write(name, generate, { onFinish: (reply) => finished.push(reply) }).catch((error) => (errors.push(error), "failed"))
+    assert.deepEqual(finished, [{ ...(await weir.replies.read(name)), isStored: true }])
     return [await sent, state]
   },
 }
@@ -112,7 +119,133 @@ async function checkAbandoned(shared) {
   await checkStored(name, shared)
 }
 
+/** A client whose requests fail between `cut` and `mend`. */
+function breakable(options) {
+  let isDown = false
+  const fetch = (url, init) => (isDown ? Promise.reject(new TypeError("connection refused")) : weir.fetch(url, init))
+  const client = new Weir({ nodes, token, retryForMs: 0, timeoutMs: 600_000, fetch, ...options })
+  return { client, cut: () => void (isDown = true), mend: () => void (isDown = false) }
+}
+
+async function checkOutage(way, { end, state }) {
+  // The outage must outlast the model, unless it is to abort that.
+  const { client, cut } = breakable({ retryForMs: { wait: 0, drain: 600_000 }[end] ?? 5000 })
+  const [name, finished, yielded] = [newName(), [], withResolvers()]
+  const last = { return: [], throw: [() => Promise.reject(new Error("a secret"))] }[end] ?? [hang]
+  const generate = model(cut, 1, yielded.resolve, ...last)
+  const options = { ...PATIENT, onFinish: (reply) => finished.push(reply), onError() {} }
+  if (way === "write") await weir.replies.reserve(name, PATIENT)
+  client.replies[way](name, generate, options).catch(() => {})
+  await yielded.promise
+  await client.replies.drain(end === "drain" ? { timeoutMs: 0 } : {})
+  assert.deepEqual(finished, [{ events: [1], state, isStored: false }])
+}
+
+async function checkStranger({ status, headers, body }) {
+  const server = createServer((_, response) => response.writeHead(status, headers).end(body))
+  const client = new Weir({ nodes: `http://127.0.0.1:${await listen(server)}`, retryForMs: 0 })
+  const calls = [
+    () => client.head("a"),
+    () => client.delete("a"),
+    () => client.delete("a", { incarnation: "1" }),
+    () => client.trim("a", "now"),
+    () => client.replies.stop("a"),
+    () => client.replies.fail("a"),
+    () => client.replies.read("a"),
+  ]
+  for (const call of calls) await assert.rejects(call, { type: "unknown" }, String(call))
+}
+
 await describe("events", () => {
+  for (const outage of outages) {
+    for (const way of ["begin", "write"]) test(`${way}: ${outage.name} is saved`, () => checkOutage(way, outage))
+  }
+  for (const stranger of strangers) test(`${stranger.name} is no word of Weir's`, () => checkStranger(stranger))
+
+  test("an earlier release names a missing stream only in a body", async () => {
+    async function fetch(url, init) {
+      const response = await weir.fetch(url, init)
+      const headers = [...response.headers].filter(([name]) => name !== "weir-problem")
+      return new Response(init.method === "HEAD" ? null : response.body, { status: response.status, headers })
+    }
+    assert.equal(await new Weir({ nodes, token, fetch }).head(newName()), undefined)
+  })
+
+  test("with onUnstored, onEnd gets a reply that an outage has cut off", async () => {
+    const [{ client, cut }, saved] = [breakable(), []]
+    await client.replies.begin(newName(), model(cut, 1, hang), { ...PATIENT, onUnstored() {}, onError() {}, onEnd: (reply) => saved.push(reply) })
+    await client.replies.drain()
+    assert.deepEqual(saved.map(({ events }) => events), [[1]])
+  })
+
+  test("a resume waits for a reply that begins a moment later", async () => {
+    const [name, asked] = [newName(), withResolvers()]
+    const client = new Weir({ nodes, token, fetch: (url, init) => weir.fetch(url, init).finally(asked.resolve) })
+    const resumed = dataSentBy(client.replies.resume(name))
+    await asked.promise
+    await weir.replies.begin(name, model(1), PATIENT)
+    assert.deepEqual(await resumed, [1, { state: "complete" }])
+  })
+
+  test("a stop reaches an unstored reply in its own process at once, and in another when Weir is back", async () => {
+    for (const isOwn of [true, false]) {
+      const [{ client, cut, mend }, name] = [breakable(), newName()]
+      cut()
+      const page = open(await client.replies.begin(name, model(1, hang), { onUnstored() {} }))
+      await until(() => page.data().length === 1)
+      if (!isOwn) mend()
+      await (isOwn ? client : weir).replies.stop(name)
+      await page.done
+      assert.deepEqual(page.data(), [1, { state: "stopped" }])
+    }
+  })
+
+  test("a model in the same process is aborted when the stop returns", async () => {
+    const [name, begun] = [newName(), withResolvers()]
+    await weir.replies.begin(name, model(begun.resolve, hang), PATIENT)
+    const signal = await begun.promise
+    await weir.replies.stop(name)
+    assert.ok(signal.aborted)
+  })
+
+  test("a reserved reply can be failed, unless a worker has begun it", async () => {
+    const [waiting, begun, plain] = range(3).map(newName)
+    await Promise.all([weir.replies.reserve(waiting), weir.create(plain)])
+    const page = dataSentBy(weir.replies.resume(waiting))
+    assert.deepEqual([await weir.replies.fail(waiting), await page], [true, [{ state: "failed" }]])
+    await assert.rejects(weir.replies.write(waiting, unexpected), { type: "stream-exists" })
+    for (const name of [waiting, plain, newName()]) assert.equal(await weir.replies.fail(name), false)
+    assert.equal(await write(begun, model(async () => assert.equal(await weir.replies.fail(begun), false))), "complete")
+  })
+
+  test("a framework cannot pass Weir's 401 on to a page", async () => {
+    const { replies } = new Weir({ nodes, token: "wrong" })
+    for (const method of ["begin", "reserve", "resume", "stop", "fail", "read"]) {
+      const called = method === "begin" ? replies.begin(newName(), unexpected) : replies[method](newName())
+      await assert.rejects(called, (error) => error.status === 500 && error.cause.status === 401)
+    }
+  })
+
+  test("wrong arguments from plain JavaScript throw", async () => {
+    const name = newName()
+    const calls = [
+      () => weir.replies.drain(500),
+      () => weir.replies.resume(name, "1:2"),
+      () => weir.replies.resume(name, { lastEventId: 2 }),
+      () => weir.replies.stop(7),
+      () => weir.replies.stop(name, AbortSignal.abort()),
+      () => weir.replies.begin(name, unexpected, () => {}),
+      () => weir.replies.begin(name, unexpected, { onFinish: Promise.resolve() }),
+      () => weir.create(name, "text/plain"),
+      () => weir.read(name, "now"),
+      async () => weir.follow(name, "now"),
+    ]
+    for (const call of calls) await assert.rejects(call, TypeError, String(call))
+    assert.equal(await weir.head(name), undefined)
+    await assert.rejects(write(name, model({}, { error: new Error("lost") })), /has a value of the type Error/)
+    assert.deepEqual(await weir.replies.read(name), { events: [{}], state: "failed" })
+  })
+
   for (const shared of cases) {
     if (shared.end === "abandon") test(shared.name, () => checkAbandoned(shared))
     else for (const way in WAYS) test(`${way}: ${shared.name}`, () => checkWay(way, shared))
@@ -199,12 +332,13 @@ await describe("events", () => {
 
   test("a page that has seen events beyond a stop is told of the stop, and onEnd gets what is stored", async () => {
     const [{ client, freeze, thaw }, name, saved] = [freezable(), newName(), []]
-    const page = open(await client.replies.begin(name, model(freeze, 1), { ...PATIENT, onEnd: (reply) => saved.push(reply) }))
+    const save = (reply) => saved.push(reply)
+    const page = open(await client.replies.begin(name, model(freeze, 1), { ...PATIENT, onEnd: save, onFinish: save }))
     await until(() => page.data().length === 1)
     await weir.replies.stop(name)
     thaw()
     await page.done
-    assert.deepEqual([page.data(), saved], [[1, { state: "stopped" }], [{ events: [], state: "stopped" }]])
+    assert.deepEqual([page.data(), saved], [[1, { state: "stopped" }], [{ events: [1], state: "stopped", isStored: false }, { events: [], state: "stopped" }]])
   })
 
   test("an event that Weir refuses fails the reply", async () => {
@@ -214,11 +348,9 @@ await describe("events", () => {
   })
 
   test("a reply that Weir never takes is not reported complete", async () => {
-    let isDown = false
-    const fetch = (url, init) => (isDown ? Promise.reject(new TypeError("connection refused")) : weir.fetch(url, init))
-    const client = new Weir({ nodes, token, retryForMs: 0, timeoutMs: 600_000, fetch })
+    const { client, cut } = breakable()
     const options = { ...PATIENT, onEnd: unexpected, onError() {} }
-    assert.deepEqual(await dataSentBy(client.replies.begin(newName(), model(() => (isDown = true), 1), options)), [1, { state: "interrupted" }])
+    assert.deepEqual(await dataSentBy(client.replies.begin(newName(), model(cut, 1), options)), [1, { state: "interrupted" }])
   })
 
   test("a reply goes on without its page, and drain waits for it", async () => {
@@ -341,6 +473,9 @@ await describe("events", () => {
     const id = `id: ${idOf(last)}\n`
     assert.equal(last, `${id}data: {"type":"complete"}\n\n`)
     assert.equal((await sentBy(weir.replies.resume(name, { endEvent() {} })))[1], `${id}\n`)
+    // Firefox drops an end without data, and asks again with the id before it.
+    const silently = (lastEventId) => weir.replies.resume(name, { lastEventId, endEvent() {} })
+    assert.deepEqual([(await silently(idOf(last).replace("end", "1"))).status, (await silently("gone:1")).status], [204, 204])
     const failing = await sentBy(weir.replies.resume(name, { endEvent: unexpected, onError: (error) => errors.push(error) }))
     assert.deepEqual([failing[1], errors.length], [`${id}event: end\ndata: {"state":"complete"}\n\n`, 1])
   })

@@ -114,6 +114,7 @@ fn test_typescript(set: &str, runtime: &Path, flags: &[&str]) {
         "client.mjs",
         "sender.mjs",
         "events.mjs",
+        "page.mjs",
         "ai.mjs",
         "replies.mjs",
         "parity.mjs",

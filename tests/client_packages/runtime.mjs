@@ -91,7 +91,7 @@ async function startBalancer(target) {
 
 /** Stands in for a node, which accepts whatever `intercept` leaves unanswered. */
 async function startStandIn(intercept = () => {}) {
-  const headers = { "content-type": "application/json", "stream-next-offset": "1" }
+  const headers = { "content-type": "application/json", "stream-next-offset": "1", "stream-incarnation": "1" }
   const requests = []
   const server = createHttpServer((request, response) => {
     requests.push(request.resume())
@@ -217,6 +217,14 @@ describe("the requests", { concurrency: true }, () => {
     assert.deepEqual(requests.map(({ headers }) => `${headers.authorization} ${headers["stream-incarnation"]}`), ["user 1", "user 1"])
   })
 
+  test("a certificate that is not trusted ends a live reader", async () => {
+    async function program({ Weir, url }) {
+      const reading = new Weir({ nodes: url, retryForMs: 0 }).follow("a").next()
+      await reading.then(() => process.exit(1), ({ type }) => process.exit(Number(type !== "unavailable")))
+    }
+    await run(program, { url: `https://127.0.0.1:${await startTls()}` }, { NODE_EXTRA_CA_CERTS: undefined, DENO_CERT: undefined })
+  })
+
   test("an aborted write frees its connection, so that the process can exit", async () => {
     async function program({ Weir, url }) {
       const stop = new AbortController()
@@ -255,7 +263,7 @@ describe("the runtime", { concurrency: true }, () => {
   test("a round leaves when the previous one has ended, or has taken too long", async () => {
     async function program({ Weir, useVirtualTime, nodes, NDJSON }) {
       const pass = useVirtualTime()
-      const headers = { "content-type": "application/json", "stream-next-offset": "1" }
+      const headers = { "content-type": "application/json", "stream-next-offset": "1", "stream-incarnation": "1" }
       const rounds = []
       let respond
       let onRound

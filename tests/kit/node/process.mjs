@@ -47,8 +47,8 @@ export class Process {
     return until(() => this.output.match(pattern) ?? mustLive(), { explain: () => `${pattern}\n${recentOutput()}` })
   }
 
-  signal(name) {
-    if (this.#options.detached) process.kill(-this.#child.pid, name)
+  signal(name, { withChildren = this.#options.detached } = {}) {
+    if (withChildren) process.kill(-this.#child.pid, name)
     else this.#child.kill(name)
   }
 

@@ -1,6 +1,8 @@
 import { isWorthRepeating } from "./repeat.ts"
 
 export const PROBLEM_TYPE = "application/problem+json"
+/** Has the type of a problem whose body is left out, as in a response to HEAD. */
+export const PROBLEM_HEADER = "weir-problem"
 const PROBLEM_PREFIX = "urn:weir:problem:"
 
 /** The type of a response without a problem in its body: one to HEAD, or a proxy's. */
@@ -99,17 +101,18 @@ export function isProblem(headers: Headers): boolean {
   return Boolean(headers.get("content-type")?.startsWith(PROBLEM_TYPE))
 }
 
-function typeOfStatus({ status, headers }: ResponseHead): string {
+function typeOfStatus({ status, headers }: ResponseHead, { detail }: Problem): string {
   const type = TYPE_OF_STATUS[status] ?? "unknown"
-  // A proxy that has lost its route says nothing about the stream.
-  return !isProblem(headers) && MISSING.includes(type) ? "unknown" : type
+  // A proxy that has lost its route says nothing about the stream, and nor does another API's problem.
+  const mayBeOfWeir = isProblem(headers) && !detail
+  return MISSING.includes(type) && !mayBeOfWeir ? "unknown" : type
 }
 
 export function errorOf(response: ResponseHead, problem: Problem, what: string, isOutcomeUnknown: boolean): WeirError {
   const { status, headers } = response
   // A browser hides the status of a redirect.
   if (status < 400) return new WeirError("redirected", `${what} is redirected: set nodes to URLs that do not redirect`, { status, headers })
-  const type = problem.type ?? typeOfStatus(response)
+  const type = problem.type ?? headers.get(PROBLEM_HEADER) ?? typeOfStatus(response, problem)
   const message = `${what}: ${status} ${type}${problem.detail ? `: ${problem.detail}` : ""}`
   return new WeirError(type, message, { status, headers, isOutcomeUnknown })
 }
@@ -118,6 +121,16 @@ export function closedError(name: string, abandoned: boolean, refusal?: WeirErro
   const message = abandoned ? `the stream ${name} was closed as abandoned: its writer timeout ran out` : `the stream ${name} is closed`
   const { headers, isOutcomeUnknown } = refusal ?? {}
   return new WeirError("stream-closed", message, { status: 409, headers, isOutcomeUnknown, abandoned })
+}
+
+/** Awaits work for a page. Express, Fastify and Koa send an error's status, and the page would take Weir's 401 or 403 for its own. */
+export async function forPage<T>(work: Promise<T>): Promise<T> {
+  try {
+    return await work
+  } catch (cause) {
+    if (!(cause instanceof WeirError) || ![401, 403].includes(cause.status)) throw cause
+    throw new WeirError(cause.type, cause.message, { status: 500, isOutcomeUnknown: cause.isOutcomeUnknown, cause })
+  }
 }
 
 export function hasType(error: unknown, ...types: string[]): error is WeirError {

@@ -1,13 +1,13 @@
 // A live read that goes on over any number of connections.
-import { createParser, type EventSourceMessage } from "eventsource-parser"
 import type { Connection } from "./connection.ts"
 import { Credential, type Secret } from "./credential.ts"
 import { isMissing, isTransient, RestartError, WeirError, type RestartReason } from "./errors.ts"
 import { formatOf, fromBase64, type Format } from "./messages.ts"
 import { defined, streamPath } from "./names.ts"
 import { asRestart, checkStart, offsetParameter, UNCACHED, type Batch, type ReadOptions } from "./read.ts"
-import { retryAfterMs } from "./repeat.ts"
-import { backoffMs, MAX_BACKOFF_MS, onAbort, settlesWithin, sleep } from "./time.ts"
+import { eventsOf, isEventStream, isOffline, pauseBeforeRetry } from "./reading.ts"
+import { isPermanent, retryAfterMs } from "./repeat.ts"
+import { backoffMs, MAX_BACKOFF_MS, onAbort, settlesWithin } from "./time.ts"
 import { onVisibility, untilVisible } from "./visibility.ts"
 
 const CREATION_POLL_MS = 1000
@@ -119,7 +119,7 @@ export async function* follow<T>(
         // All of its messages will be new.
         if (start.offset === "now") start = { offset: "-1" }
         pauseMs = CREATION_POLL_MS
-      } else if (error instanceof WeirError && isTransient(error)) {
+      } else if (error instanceof WeirError && isTransient(error) && !isPermanent(error)) {
         connection.reportRetry(connection.nodes.current, error)
         pauseMs = retryAfterMs(error.headers)
         cause = error
@@ -129,12 +129,14 @@ export async function* follow<T>(
     } finally {
       stopListening.forEach((stop) => stop())
     }
+    // The device's own outage says nothing about Weir.
+    if (isOffline()) failingSince = undefined
     // A call gives up one pause before its time is over.
     if (failingSince !== undefined && performance.now() + Math.max(pauseMs, MAX_BACKOFF_MS) >= failingSince + retryForMs) {
       throw new WeirError("unavailable", cause?.message ?? `the live reads of ${name} keep ending before any event arrives`, { cause })
     }
     failures = performance.now() - began < MIN_CONNECTION_MS ? failures + 1 : 0
-    await sleep(Math.max(pauseMs, backoffMs(failures)), signal)
+    await pauseBeforeRetry(Math.max(pauseMs, backoffMs(failures)), signal)
   }
 }
 
@@ -151,7 +153,7 @@ async function* readLive<T>(
   const response = await connection.call({ method: "GET", path, headers, link, signal, isStreamed: true, init: UNCACHED })
   const reader = response.body?.getReader()
   try {
-    if (!reader || !response.headers.get("content-type")?.startsWith("text/event-stream")) {
+    if (!reader || !isEventStream(response)) {
       throw new WeirError("unknown", `the response for ${name} is not an event stream: check that the URL points to Weir`)
     }
     checkStart(name, offset, response.headers)
@@ -160,7 +162,7 @@ async function* readLive<T>(
     const head = () => connection.call({ method: "HEAD", path: streamPath(name), headers, link, signal })
     const format = formatOf(named ?? (await head()).headers.get("content-type"))
     let messages: T[] = []
-    for await (const { event, data } of events(reader)) {
+    for await (const { event, data } of eventsOf(reader)) {
       if (event === "data") {
         messages = messages.concat(decodeEvent<T>(format, data))
       } else if (event === "control") {
@@ -178,18 +180,6 @@ async function* readLive<T>(
     }
   } finally {
     await reader?.cancel().catch(() => {})
-  }
-}
-
-async function* events(reader: ReadableStreamDefaultReader<Uint8Array>): AsyncGenerator<EventSourceMessage> {
-  const decoder = new TextDecoder()
-  const parsed: EventSourceMessage[] = []
-  const parser = createParser({ onEvent: (event) => parsed.push(event) })
-  for (;;) {
-    const { done, value } = await reader.read()
-    if (done) return
-    parser.feed(decoder.decode(value, { stream: true }))
-    yield* parsed.splice(0)
   }
 }
 

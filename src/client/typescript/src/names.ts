@@ -1,7 +1,9 @@
+import { kindOf } from "./arguments.ts"
 import { WeirError } from "./errors.ts"
 
 /** The URL path of a stream, with a query. Parameters without a value are left out. */
 export function streamPath(name: string, query: Query = {}): string {
+  if (typeof name !== "string") throw new TypeError(`a stream's name must be a string, not ${kindOf(name)}`)
   const segments = name.split("/")
   // `fetch` would resolve `..`, so that a name with a user's text in it could reach any stream.
   if (segments.some((segment) => ["", ".", ".."].includes(segment)) || segments[0] === "__ds") {

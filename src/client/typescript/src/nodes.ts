@@ -108,7 +108,7 @@ function baseUrl(text: string): string {
   // A server that renders the page constructs its client too, but sends no request with it.
   if (page === undefined && /^\.{0,2}\//.test(text)) return text.replace(SUFFIX, "")
   const url = URL.canParse(text, page) ? new URL(text, page) : undefined
-  if (!url || !["http:", "https:"].includes(url.protocol) || url.username || url.search) {
+  if (!url || !["http:", "https:"].includes(url.protocol) || url.username || url.search || /\/v1\/streams\/*$/.test(url.pathname)) {
     throw new TypeError("a node's URL must look like http://127.0.0.1:4437, without credentials or a query")
   }
   return url.origin + url.pathname.replace(SUFFIX, "")

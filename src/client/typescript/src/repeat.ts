@@ -8,6 +8,9 @@ const NOT_CONNECTED_IN_DENO = "client error (Connect)"
 /** Any other 5xx counts as 500 (RFC 9110, section 15), such as the 521 of a CDN whose origin is down. */
 const FINAL_SERVER_ERRORS = [501, 505, 507]
 
+/** The codes and messages with which Node.js, Bun and Deno refuse a server's certificate, its protocol or its redirects. */
+const PERMANENT = /CERT|UNABLE_TO_VERIFY|WRONG_VERSION_NUMBER|invalid peer certificate|redirect count exceeded|TooManyRedirects|number of redirects/
+
 /** What the attempts of one request have in common. */
 export class Progress {
   readonly beganAt = performance.now()
@@ -75,6 +78,16 @@ export function wasNotSent(error: unknown): boolean {
     const { code = "", message } = (each ?? {}) as { code?: string; message?: unknown }
     return NOT_CONNECTED.includes(code) || String(message).includes(NOT_CONNECTED_IN_DENO)
   })
+}
+
+/** Whether a request has failed for a cause that only another configuration removes. A browser does not tell. */
+export function isPermanent(error: Error): boolean {
+  let { cause } = error
+  for (let depth = 0; cause instanceof Error && depth < 3; depth++) {
+    if (PERMANENT.test(`${(cause as { code?: string }).code} ${cause.message}`)) return true
+    cause = cause.cause
+  }
+  return false
 }
 
 /** `Retry-After` in milliseconds, or 0. A proxy may send a date. */

@@ -1,3 +1,4 @@
+import { checked } from "./arguments.ts"
 import { Connection, type ConnectionOptions } from "./connection.ts"
 import { fetchWithFailover } from "./fetch.ts"
 import { follow, followWithIdleBatches, type FollowOptions } from "./follow.ts"
@@ -27,7 +28,7 @@ export class Weir {
   readonly #webhooks: Webhooks
 
   constructor(options: ConnectionOptions) {
-    this.connection = new Connection(options)
+    this.connection = new Connection(checked(options))
     this.writers = new Writers(this.connection)
     this.replies = new Replies(this)
     this.#webhooks = new Webhooks(this.connection)
@@ -46,32 +47,32 @@ export class Weir {
 
   /** Creates a stream or a fork, or confirms that it exists with these options. Returns its tail. */
   async create<T>(name: string, options: CreateOptions<T> = {}): Promise<Position> {
-    return positionOf((await put(this.connection, name, options)).headers)
+    return positionOf((await put(this.connection, name, checked(options))).headers)
   }
 
   /** Appends messages atomically and exactly once. Returns the tail, or with `expectedOffset` their end. For many appends, a `writer` is cheaper. */
-  append<T>(name: string, messages: readonly T[], options: AppendOptions = {}): Promise<Position> {
-    return append(this.connection, name, messages, options)
+  async append<T>(name: string, messages: readonly T[], options: AppendOptions = {}): Promise<Position> {
+    return append(this.connection, name, messages, checked(options))
   }
 
   /** Closes a stream, unless it is closed. That aborts the signals of its writers, and ends its followers. */
-  close(name: string, conditions: Conditions = {}): Promise<Position> {
-    return append(this.connection, name, [], { ...conditions, close: true })
+  async close(name: string, conditions: Conditions = {}): Promise<Position> {
+    return append(this.connection, name, [], { ...checked(conditions), close: true })
   }
 
   /** Deletes a stream, if it exists. */
-  delete(name: string, conditions: Conditions = {}): Promise<void> {
-    return remove(this.connection, name, conditions)
+  async delete(name: string, conditions: Conditions = {}): Promise<void> {
+    return remove(this.connection, name, checked(conditions))
   }
 
   /** Drops the messages before an offset. Returns the offset of the oldest one that is left. */
-  trim(name: string, before: string, conditions: Conditions = {}): Promise<string> {
-    return trim(this.connection, name, before, conditions)
+  async trim(name: string, before: string, conditions: Conditions = {}): Promise<string> {
+    return trim(this.connection, name, before, checked(conditions))
   }
 
   /** Opens a writer for an open stream. Prefer `withWriter`, unless the writer must outlive one function. */
-  writer<T = unknown>(name: string, options: WriterOptions = {}): Promise<Writer<T>> {
-    return this.writers.openWriter(name, options)
+  async writer<T = unknown>(name: string, options: WriterOptions = {}): Promise<Writer<T>> {
+    return this.writers.openWriter(name, checked(options))
   }
 
   /**
@@ -83,32 +84,32 @@ export class Weir {
   }
 
   /** A stream's metadata and its tail, or `undefined` if it does not exist. */
-  head(name: string, options: { signal?: AbortSignal } = {}): Promise<StreamInfo | undefined> {
-    return head(this.connection, name, options.signal)
+  async head(name: string, options: { signal?: AbortSignal } = {}): Promise<StreamInfo | undefined> {
+    return head(this.connection, name, checked(options).signal)
   }
 
   /** Reads up to the tail. With `maxBytes`, reads about that much, and at least one message. */
-  read<T = unknown>(name: string, options: ReadOptions & { maxBytes?: number } = {}): Promise<Batch<T>> {
-    return read(this.connection, name, options)
+  async read<T = unknown>(name: string, options: ReadOptions & { maxBytes?: number } = {}): Promise<Batch<T>> {
+    return read(this.connection, name, checked(options))
   }
 
   /** Reads the newest page first, and ends at the oldest message. */
   pagesBackwards<T = unknown>(name: string, options: PageOptions = {}): AsyncGenerator<Page<T>, void, undefined> {
-    return pagesBackwards(this.connection, name, options)
+    return pagesBackwards(this.connection, name, checked(options))
   }
 
   /**
-   * Yields each message once and in order, until the stream is closed. It resumes after any outage, however long. If it cannot
-   * continue without a gap, it throws a `RestartError`.
+   * Yields each message once and in order, until the stream is closed. It resumes after any outage, however long, but not after a
+   * permanent fault such as a wrong certificate. If it cannot continue without a gap, it throws a `RestartError`.
    */
   follow<T = unknown>(name: string, options: FollowOptions = {}): AsyncGenerator<Batch<T>, void, undefined> {
-    const { idleMs } = options
+    const { idleMs } = checked(options)
     return idleMs === undefined ? follow(this.connection, name, options) : followWithIdleBatches(this.connection, name, options, idleMs)
   }
 
   /** One page of the streams that the client may read. */
-  list(options: ListOptions = {}): Promise<StreamList> {
-    return list(this.connection, options)
+  async list(options: ListOptions = {}): Promise<StreamList> {
+    return list(this.connection, checked(options))
   }
 
   /** The size and the quota of a path, with all streams below it. */

@@ -116,7 +116,14 @@ export async function append(
 export async function trim(connection: Connection, name: string, before: string, conditions: Conditions): Promise<string> {
   const headers = defined({ ...conditionHeaders(conditions), "weir-trim-before": before })
   const response = await connection.call({ method: "POST", path: streamPath(name), headers, signal: conditions.signal })
+  requireAcknowledgement(response)
   return response.headers.get("stream-earliest-offset") ?? "-1"
+}
+
+/** Any server may respond with an empty success, but only Weir names the stream's incarnation. */
+function requireAcknowledgement({ status, headers }: Response): void {
+  if (headers.has("stream-incarnation")) return
+  throw new WeirError("unknown", "the response has no Stream-Incarnation: check that the URL points to Weir", { status, headers, isOutcomeUnknown: true })
 }
 
 export async function remove(connection: Connection, name: string, conditions: Conditions): Promise<void> {
@@ -124,7 +131,8 @@ export async function remove(connection: Connection, name: string, conditions: C
   try {
     const incarnation = conditions.incarnation ?? (await incarnationOf(connection, name, signal))
     const headers = defined(conditionHeaders({ ...conditions, incarnation }))
-    await connection.call({ method: "DELETE", path: streamPath(name), headers, signal })
+    const response = await connection.call({ method: "DELETE", path: streamPath(name), headers, signal })
+    requireAcknowledgement(response)
   } catch (error) {
     const isReplaced = error instanceof WeirError && error.type === "incarnation-mismatch"
     if (isReplaced && conditions.incarnation === undefined && error.isOutcomeUnknown) return

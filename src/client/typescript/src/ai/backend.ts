@@ -1,6 +1,7 @@
 // The page's three requests to its backend. The SDK makes them, so that its options keep their meaning.
 import { DefaultChatTransport, HttpChatTransport } from "ai"
 import type { ChatTransport, HttpChatTransportInitOptions, UIMessage, UIMessageChunk } from "ai"
+import { failingOnSilence, isEventStream } from "../reading.ts"
 import type { Ticket } from "./reply.ts"
 
 export type Send<Message extends UIMessage> = Parameters<ChatTransport<Message>["sendMessages"]>[0]
@@ -31,8 +32,7 @@ export class Backend<Message extends UIMessage> {
   constructor(options: HttpChatTransportInitOptions<Message>) {
     const request: typeof fetch = async (url, init) => {
       const response = await (options.fetch ?? fetch)(url, init)
-      const isEventStream = response.headers.get("content-type")?.startsWith("text/event-stream")
-      if (isEventStream && response.body) this.#eventStreams.add(response.body)
+      if (isEventStream(response) && response.body) this.#eventStreams.add(response.body)
       return response
     }
     this.#transport = new RawTransport({ ...options, fetch: request })
@@ -54,7 +54,7 @@ export class Backend<Message extends UIMessage> {
   }
 
   async #sourceOf(body: ReadableStream): Promise<Source> {
-    if (this.#eventStreams.has(body)) return { chunks: new EventParser().parse(body) }
+    if (this.#eventStreams.has(body)) return { chunks: new EventParser().parse(failingOnSilence(body)) }
     const ticket = await new Response(body).json().catch(() => undefined)
     if (typeof ticket?.name !== "string") throw new Error("the backend must return the response of respond() or resume()")
     return { ticket }

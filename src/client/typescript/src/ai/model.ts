@@ -34,9 +34,9 @@ export async function begin({ signal }: Sink, options: Pick<RespondOptions, "gen
 export async function copy<Message extends UIMessage>(
   chunks: ReadableStream<UIMessageChunk>,
   sink: Sink,
-  { messages, onEnd }: RespondOptions<Message>,
+  { messages, onEnd, onFinish }: RespondOptions<Message>,
 ): Promise<void> {
-  const framer = new Framer(sink, continued(messages)?.id, onEnd !== undefined)
+  const framer = new Framer(sink, continued(messages)?.id, onEnd !== undefined || onFinish !== undefined)
   const reader = new ModelReader(chunks, sink.signal)
   try {
     await pump(reader, sink, framer)

@@ -27,7 +27,9 @@ export interface RespondOptions<Message extends UIMessage = UIMessage> {
   onUnstored?: (error: WeirError) => unknown
   /** The request's `signal`. It stops only an unstored reply, whose page may leave before there is a response to cancel. */
   requestSignal?: AbortSignal
-  /** Gets the reply as it was stored, once it has ended. */
+  /** Is called exactly once with all that the model has made, also during an outage. `isStored` says whether Weir has all of it. */
+  onFinish?: (reply: Reply<Message> & { isStored: boolean }) => unknown
+  /** Gets the reply as it was stored, once it has ended. An outage skips it, unless there is an `onUnstored`. */
   onEnd?: (reply: Reply<Message>) => unknown
   /** Gets the errors that occur after the response, also a `stream-closed` that is `abandoned`. By default they are logged. */
   onError?: (error: unknown) => void

@@ -1,7 +1,9 @@
 // The backend's side: the handlers of a page's three requests.
 import type { UIMessage, UIMessageChunk } from "ai"
+import { checked } from "../arguments.ts"
+import { forPage } from "../errors.ts"
 import { signLink } from "../links.ts"
-import { Draft } from "../replies/draft.ts"
+import { Draft, type Outcome } from "../replies/draft.ts"
 import { reporter, type Format } from "../replies/format.ts"
 import { noContent, Relay } from "../replies/relay.ts"
 import { stop as stopReply } from "../replies/stop.ts"
@@ -26,12 +28,13 @@ export async function respond<Message extends UIMessage = UIMessage>(
   weir: Weir,
   options: RespondOptions<Message>,
 ): Promise<Response> {
-  const { name, mode, onEnd } = options
+  const { name, mode, onEnd, onFinish } = checked(options)
   checkMode(mode)
   if (options.instant && mode !== "relay") throw new TypeError('instant needs mode: "relay", as a page in direct mode reads from Weir')
   stateOf(weir).hasRelayed ||= mode === "relay"
   const onBatch = onEnd && (async (batch: ReplyBatch) => onEnd(await replyOf(name, batch)))
-  const draft = await Draft.begin(weir, formatOf(options.messages), { ...options, onEnd: onBatch })
+  const onOutcome = onFinish && (async ({ batch, isStored }: Outcome<UIMessageChunk>) => onFinish({ ...(await replyOf<Message>(name, batch)), isStored }))
+  const draft = await forPage(Draft.begin(weir, formatOf(options.messages), { ...options, onEnd: onBatch, onFinish: onOutcome }))
   const chunks = await begin(draft, options).catch(async (error) => {
     // The page may send the same message again.
     await draft.withdraw()
@@ -54,10 +57,10 @@ export async function resume<Message extends UIMessage = UIMessage>(
   name: string | null | undefined,
   options: ResumeOptions<Message> = {},
 ): Promise<Response> {
-  const { mode, replayEnded } = options
+  const { mode, replayEnded } = checked(options)
   const onError = reporter(options)
   checkMode(mode)
-  const stream = await findReply(weir, name, options.signal)
+  const stream = await forPage(findReply(weir, name, options.signal))
   if (!name || !stream) return noContent()
   const ended = options.onEnd && !stream.closed ? sharedEnding(weir, name, stream.incarnation) : Promise.resolve()
   const work = ended.then(() => reportEnd(weir, name, stream.incarnation, options)).catch(onError)
@@ -75,11 +78,12 @@ export async function resume<Message extends UIMessage = UIMessage>(
 }
 
 /** Handles `DELETE api/ID/stream`: ends a reply in all tabs, and aborts its model on whichever backend it runs. */
-export async function stop(weir: Weir, name: string | null | undefined, { mode, signal }: StopOptions = {}): Promise<Response> {
+export async function stop(weir: Weir, name: string | null | undefined, options: StopOptions = {}): Promise<Response> {
+  const { mode, signal } = checked(options)
   checkMode(mode)
   if (!mode && stateOf(weir).hasRelayed) warnOnce('stop needs mode: "relay" too; otherwise it cannot stop a reply that has not begun.')
   // A `WeirChatTransport` repeats a stop that may have come before the reply. A stock page does not.
-  if (name) await stopReply(weir, name, { leavesMark: mode === "relay", signal })
+  if (name) await forPage(stopReply(weir, name, { leavesMark: mode === "relay", signal }))
   return noContent()
 }
 

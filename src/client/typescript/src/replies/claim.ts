@@ -6,6 +6,7 @@ import { settlesWithin } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import { put, type CreateOptions } from "../write.ts"
 import { WRITER_TIMEOUT_SECONDS } from "../writers.ts"
+import type { Format } from "./format.ts"
 import type { ReserveReplyOptions, ReplyLifetime } from "./options.ts"
 
 const TTL_SECONDS = 86_400
@@ -53,6 +54,20 @@ export async function reserve(weir: Weir, name: string, options: ReserveReplyOpt
   }
   const stream = await emptyStream(weir, name, signal)
   if (!stream || (cause && !stream.closed)) throw takenError(name, cause)
+}
+
+/** Claims and ends a reply in one append, so that it never ends one that a worker has begun. Returns whether it has. */
+export async function failUnclaimed(weir: Weir, format: Format<unknown>, name: string, signal?: AbortSignal): Promise<boolean> {
+  const stream = await weir.head(name, { signal })
+  if (!stream || stream.closed || stream.writerTimeoutSeconds === undefined) return false
+  const messages = [format.claim, ...(format.ending("failed") ?? [])]
+  try {
+    await weir.append(name, messages, { incarnation: stream.incarnation, expectedOffset: "-1", close: true, signal })
+    return true
+  } catch (error) {
+    if (isMissing(error) || hasType(error, "offset-mismatch", "stream-closed", "incarnation-mismatch")) return false
+    throw error
+  }
 }
 
 /** Fails if another request has begun the reply. A repeated create could not tell, but a repeated append can. */

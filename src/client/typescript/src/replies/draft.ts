@@ -3,30 +3,44 @@ import { closedError, hasType, isMissing, isTransient, WeirError } from "../erro
 import { encodeJson } from "../messages.ts"
 import type { Outbox } from "../outbox.ts"
 import { isolatesRequests } from "../runtime.ts"
-import { onAbort } from "../time.ts"
+import { onAbort, settlesWithin } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import { claim, claimQuickly, withdraw, type ClaimOptions, type EarlyEnd } from "./claim.ts"
 import { reporter, withJson, type EndState, type Format, type ReplyBatch, type View, type WithJson } from "./format.ts"
 import { Relay } from "./relay.ts"
+import { untilMarked } from "./stop.ts"
 import { followReply, readClaimed, untilClosed } from "./stored.ts"
+
+/** An interrupted reply has so long to end. After half of it, `onFinish` no longer waits for Weir, which may be down. */
+export const GRACE_MS = 3000
+
+/** A reply as its writer has it in the end. */
+export interface Outcome<Message> {
+  batch: ReplyBatch<Message>
+  state: EndState
+  isStored: boolean
+}
 
 export interface DraftOptions<Message> extends ClaimOptions {
   onUnstored?: (error: WeirError) => unknown
   requestSignal?: AbortSignal
   /** Gets all messages of the reply, once it has ended. */
   onEnd?: (batch: ReplyBatch<Message>) => unknown
+  /** Is called once for each reply that has run, whatever Weir does. */
+  onFinish?: (outcome: Outcome<Message>) => unknown
   onError?: (error: unknown) => void
 }
 
 export class Draft<Message> {
-  /** Resolves when the reply has ended, and `onEnd` has returned. */
+  /** Resolves when the reply has ended, and its callbacks have returned. */
   readonly done: Promise<void>
   readonly #weir: Weir
   readonly #format: Format<Message>
   readonly #options: DraftOptions<Message>
   readonly #onError: (error: unknown) => Promise<void>
   readonly #model = new AbortController()
-  /** The JSON of all messages, if `onEnd` needs it. */
+  readonly #finished = new AbortController()
+  /** The JSON of all messages, if a callback needs it. */
   readonly #kept: string[] | undefined
   #resolveDone!: () => void
   /** Absent if the reply is not stored, or has ended before its claim. */
@@ -34,7 +48,9 @@ export class Draft<Message> {
   #page: Relay<Message> | undefined
   /** Why the model was aborted, unless that was a failure of the outbox. */
   #earlyEnd: EarlyEnd | undefined
-  #isEnding = false
+  /** How the model has ended, once it has. */
+  #modelEnd: EndState | undefined
+  #onFinishCalled: Promise<void> | undefined
   isUnstored = false
 
   /** Rejects if the name is taken. The caller must then `run` or `withdraw` the draft. */
@@ -54,7 +70,7 @@ export class Draft<Message> {
     this.#format = format
     this.#options = options
     this.#onError = reporter(options)
-    this.#kept = options.onEnd && [encodeJson(format.claim)]
+    this.#kept = options.onEnd || options.onFinish ? [encodeJson(format.claim)] : undefined
     this.done = new Promise((resolve) => (this.#resolveDone = resolve))
     // Where requests are isolated, a reply ends with its request, and no other may wait for it.
     if (!isolatesRequests()) weir.replies.drafts.add(this)
@@ -63,6 +79,10 @@ export class Draft<Message> {
   /** Aborts when the model should end: the reply is stopped or interrupted, or cannot be stored. */
   get signal(): AbortSignal {
     return this.#model.signal
+  }
+
+  get name(): string {
+    return this.#options.name
   }
 
   get incarnation(): string | undefined {
@@ -106,21 +126,24 @@ export class Draft<Message> {
   /** Calls `copy`, which appends the model's messages, and then ends the reply. It passes all errors to `onError`. */
   async run(copy: () => Promise<void>): Promise<EndState> {
     let state = await this.#copy(copy)
-    this.#isEnding = true
+    // A model that the outbox has aborted did not complete.
+    this.#modelEnd = state === "complete" && this.signal.aborted ? "interrupted" : state
     try {
       const last = this.#lastBatch(state)
       try {
         await this.#store(last)
       } catch (error) {
         state = stateAfter(error)
-        await this.#endAsStored(error)
+        await this.#endAsStored(error, this.#modelEnd)
         return state
       }
       this.#page?.showEnd(last)
-      await this.#options.onEnd?.({ ...last, messages: [...JSON.parse(`[${this.#kept?.join(",")}]`), ...last.messages] })
+      await this.#callOnFinish(state, !this.isUnstored)
+      await this.#options.onEnd?.(this.#inMemory(state))
     } catch (error) {
       await this.#onError(error)
     } finally {
+      await this.#callOnFinish(state, false)
       this.#finish()
     }
     return state
@@ -134,6 +157,11 @@ export class Draft<Message> {
 
   interrupt(): void {
     this.#endEarly("interrupted", new Error(`${this.#options.name} is interrupted: its backend is shutting down`))
+    void settlesWithin(GRACE_MS / 2, this.done).then(() => this.#modelEnd && this.#callOnFinish(this.#modelEnd, false))
+  }
+
+  stop(): void {
+    this.#endEarly("stopped", closedError(this.#options.name, false))
   }
 
   async #claim(): Promise<void> {
@@ -148,16 +176,18 @@ export class Draft<Message> {
       await onUnstored(error as WeirError)
       this.isUnstored = true
       this.#stopOnAbort(requestSignal)
+      // Where requests are isolated, each of them counts against a small limit.
+      if (!isolatesRequests()) untilMarked(this.#weir, name, this.#finished.signal).then(() => this.stop(), () => {})
     }
   }
 
-  /** A page that leaves stops an unstored reply, which no other request could reach. */
+  /** A page that leaves stops an unstored reply, which it could not resume. */
   #stopOnAbort(signal: AbortSignal | undefined): void {
-    onAbort(signal, () => this.#endEarly("stopped", closedError(this.#options.name, false)))
+    onAbort(signal, () => this.stop())
   }
 
   #endEarly(state: EarlyEnd, reason: Error): void {
-    if (this.#isEnding || this.signal.aborted) return
+    if (this.#modelEnd || this.signal.aborted) return
     this.#earlyEnd = state
     this.#model.abort(asAbortError(reason))
   }
@@ -188,16 +218,36 @@ export class Draft<Message> {
     await outbox.close()
   }
 
+  #inMemory(state: EndState): ReplyBatch<Message> {
+    const last = this.#lastBatch(state)
+    return { ...last, messages: [...JSON.parse(`[${this.#kept?.join(",")}]`), ...last.messages] }
+  }
+
+  /** Only the first call counts. */
+  #callOnFinish(state: EndState, isStored: boolean): Promise<void> {
+    const call = async () => void (await this.#options.onFinish?.({ batch: this.#inMemory(state), state, isStored }))
+    this.#onFinishCalled ??= call().catch(this.#onError)
+    return this.#onFinishCalled
+  }
+
   /** After a failure of the outbox, only Weir knows what the reply has, and how it has ended. */
-  async #endAsStored(error: unknown): Promise<void> {
-    const { name, onEnd } = this.#options
+  async #endAsStored(error: unknown, modelEnd: EndState): Promise<void> {
+    const { name, onEnd, onFinish, onUnstored } = this.#options
+    const state = stateAfter(error)
     if (isTransient(error)) this.#page?.fail(error)
     else this.#page?.readStored()
-    if (stateAfter(error) === "failed") await this.#closeAsFailed(error)
+    // What follows may take as long again as Weir has been down.
+    if (state === "failed") await this.#callOnFinish(isTransient(error) ? modelEnd : state, false)
+    // An application with `onUnstored` expects `onEnd` to get replies that are not stored.
+    const endsUnstored = onUnstored && isTransient(error)
+    if (endsUnstored) await Promise.resolve(this.#inMemory(modelEnd)).then(onEnd).catch(this.#onError)
+    if (state === "failed") await this.#closeAsFailed(error)
     // Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
     if (hasType(error, "stream-closed") && error.abandoned) void this.#onError(error)
-    const batch = onEnd && (await readClaimed<Message>(this.#weir, name, this.incarnation ?? ""))
-    if (batch) await onEnd(batch)
+    if (endsUnstored || !(onEnd || (onFinish && state !== "failed"))) return
+    const batch = await readClaimed<Message>(this.#weir, name, this.incarnation ?? "")
+    await this.#callOnFinish(state, batch?.messages.length === this.#kept?.length)
+    if (batch) await onEnd?.(batch)
   }
 
   /** Pages would otherwise wait for the writer timeout. If this fails too, they do. */
@@ -218,6 +268,7 @@ export class Draft<Message> {
 
   #finish(): void {
     this.#weir.replies.drafts.delete(this)
+    this.#finished.abort()
     this.#resolveDone()
   }
 }

@@ -1,6 +1,8 @@
 // How a reply of any JSON events is stored and sent.
+import { kindOf } from "../arguments.ts"
 import { WeirError } from "../errors.ts"
 import { encodeJson } from "../messages.ts"
+import { END } from "./event-id.ts"
 import { reporter, withJson, type EndState, type Format, type ReplyBatch, type ReplyState, type View, type WithJson } from "./format.ts"
 import type { PageEventOptions } from "./options.ts"
 
@@ -9,9 +11,8 @@ const MARK = "weir-reply"
 const STORED_STATES: unknown[] = ["complete", "failed", "interrupted"]
 /** How soon an `EventSource` reconnects. Its own default is 3 s. */
 const RETRY_MS = 500
-const END = "end"
-/** Stands for the incarnation in the ids of a reply without a stream. */
-export const UNSTORED = "unstored"
+/** JSON turns these into `{}`. */
+const OPAQUE_CLASSES = [Error, Map, Set, Promise]
 
 export const EVENTS: Format<unknown> = {
   claim: { [MARK]: "begin" },
@@ -20,7 +21,13 @@ export const EVENTS: Format<unknown> = {
 
 export function messageOf(event: unknown): WithJson<unknown> {
   const plain = withJson(event)
+  if (plain.json.includes("{}")) JSON.stringify(event, refuseOpaque)
   return plain.json.includes(`"${MARK}"`) ? withJson({ [MARK]: "event", event }) : plain
+}
+
+function refuseOpaque(_: string, value: unknown): unknown {
+  if (OPAQUE_CLASSES.some((opaque) => value instanceof opaque)) throw new TypeError(`an event must consist of JSON values, but has ${kindOf(value)}`)
+  return value
 }
 
 function markOf(message: unknown): unknown {
@@ -56,18 +63,6 @@ export class EventReader {
     if (mark !== "begin") throw new WeirError("invalid-reply", `${this.#name} was not written by replies.begin or replies.write`)
     this.#hasClaim = true
   }
-}
-
-/** What a page has, by the id of its last event. */
-export interface EventId {
-  incarnation: string
-  /** Absent after the end. */
-  number: number | undefined
-}
-
-export function parseEventId(id: string): EventId | undefined {
-  const [, incarnation, number] = /^([!-~]+):(end|\d{1,15})$/.exec(id) ?? []
-  return incarnation === undefined ? undefined : { incarnation, number: number === END ? undefined : Number(number) }
 }
 
 /** Ids count events, because an event is sent before it has an offset. */
@@ -114,6 +109,11 @@ export class EventView implements View<unknown> {
     const state = isCutOff ? "interrupted" : known
     const fields = this.#ownEnd(state) ?? `event: ${END}\ndata: ${JSON.stringify({ state })}\n`
     return `id: ${this.#incarnation}:${END}\n${fields}\n`
+  }
+
+  /** Whether this last batch and the end have no data for the page. Firefox and Safari would drop the end's id, and ask again. */
+  isEmpty(batch: ReplyBatch<unknown> | undefined): boolean {
+    return !(batch && this.events(batch)) && !this.closing().includes("\ndata: ")
   }
 
   /** The fields of the application's own last event. If that fails, the page must still get an end. */

@@ -1,22 +1,23 @@
 // Replies of any JSON events. The adapter in `../ai` stores and sends another format with the same parts.
+import { checked } from "../arguments.ts"
+import { forPage } from "../errors.ts"
 import { abortable, settlesWithin, sleep } from "../time.ts"
+import { warnOnce } from "../warn.ts"
 import type { Weir } from "../weir.ts"
-import { reserve } from "./claim.ts"
-import { Draft } from "./draft.ts"
-import { EventReader, EVENTS, EventView, messageOf, parseEventId, UNSTORED } from "./events.ts"
-import { reporter, type EndState, type ReplyBatch } from "./format.ts"
-import type { BeginReplyOptions, Generate, Reply, ReserveReplyOptions, ResumeReplyOptions } from "./options.ts"
-import { noContent, Relay } from "./relay.ts"
+import { failUnclaimed, reserve } from "./claim.ts"
+import { Draft, GRACE_MS, type Outcome } from "./draft.ts"
+import { UNSTORED } from "./event-id.ts"
+import { EventReader, EVENTS, EventView, messageOf } from "./events.ts"
+import type { EndState, ReplyBatch } from "./format.ts"
+import type { BeginReplyOptions, Generate, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions } from "./options.ts"
+import { resume } from "./resume.ts"
 import { stop } from "./stop.ts"
-import { followReply, readStored } from "./stored.ts"
-
-/** An interrupted reply has so long to store its end and to run `onEnd`. Weir may be down, and then the writer timeout ends it. */
-const GRACE_MS = 3000
+import { readStored } from "./stored.ts"
 
 /** Each reply has a stream of its own, and needs a new name. */
 export class Replies {
   /** @internal Those that this client writes, also for the AI adapter. */
-  readonly drafts = new Set<Pick<Draft<unknown>, "done" | "interrupt">>()
+  readonly drafts = new Set<Pick<Draft<unknown>, "name" | "isUnstored" | "done" | "interrupt" | "stop">>()
   readonly #weir: Weir
 
   /** @internal */
@@ -27,9 +28,9 @@ export class Replies {
   /** Starts a reply, and returns it as server-sent events. It goes on without the page. Rejects with `stream-exists` if the name is taken. */
   async begin<Event = unknown>(name: string, generate: Generate<Event>, options: BeginReplyOptions<Event> = {}): Promise<Response> {
     checkGenerate(generate)
-    const { instant = true, onEnd } = options
+    const { instant = true, onEnd } = checked(options)
     const onBatch = onEnd && ((batch: ReplyBatch<unknown>) => onEnd(replyOf(name, batch)))
-    const draft = await Draft.begin(this.#weir, EVENTS, { ...options, name, instant, onEnd: onBatch })
+    const draft = await forPage(Draft.begin(this.#weir, EVENTS, { ...options, name, instant, onEnd: onBatch, onFinish: finisher(name, options) }))
     const response = draft.relay(new EventView(name, draft.incarnation ?? UNSTORED, options))
     void draft.run(() => abortable(copy(generate, draft), draft.signal))
     options.waitUntil?.(draft.done)
@@ -37,18 +38,24 @@ export class Replies {
   }
 
   /** Creates a reply that a worker will `write`, so that pages can wait for it and stop it meanwhile. It needs cluster version 9. */
-  reserve(name: string, options: ReserveReplyOptions = {}): Promise<void> {
-    return reserve(this.#weir, name, options)
+  async reserve(name: string, options: ReserveReplyOptions = {}): Promise<void> {
+    await forPage(reserve(this.#weir, name, checked(options)))
+  }
+
+  /** Ends a reserved reply as failed, as when its job will never `write` it. Returns false, and changes nothing, if it has begun or ended. */
+  async fail(name: string, options: { signal?: AbortSignal } = {}): Promise<boolean> {
+    return forPage(failUnclaimed(this.#weir, EVENTS, name, checked(options).signal))
   }
 
   /**
    * Writes a reserved reply, and returns how it has ended. Rejects if the model or Weir fails. It starts no model, and rejects, for a
    * second attempt (`stream-exists`) and for a reply that is gone (`stream-not-found`).
    */
-  async write(name: string, generate: Generate): Promise<EndState> {
+  async write<Event = unknown>(name: string, generate: Generate<Event>, options: WriteReplyOptions<Event> = {}): Promise<EndState> {
     checkGenerate(generate)
     const errors: unknown[] = []
-    const draft = await Draft.begin(this.#weir, EVENTS, { name, isReserved: true, onError: (error) => errors.push(error) })
+    const onFinish = finisher(name, checked(options))
+    const draft = await Draft.begin(this.#weir, EVENTS, { name, isReserved: true, onFinish, onError: (error) => errors.push(error) })
     const state = await draft.run(() => abortable(copy(generate, draft), draft.signal))
     if (errors.length > 0) throw errors[0]
     return state
@@ -56,35 +63,25 @@ export class Replies {
 
   /** Returns the events after `lastEventId` as server-sent events. The status is 204 if the page has seen the end, or there is no name. */
   async resume(name: string | null | undefined, options: ResumeReplyOptions = {}): Promise<Response> {
-    const { lastEventId } = options
-    const last = lastEventId ? parseEventId(lastEventId) : undefined
-    if (lastEventId && !last) return new Response("Last-Event-ID is not the id of an event of a reply.\n", { status: 400 })
-    if (last && last.number === undefined) return noContent()
-    if (!name && !last) return noContent()
-    const stream = name ? await this.#weir.head(name, { signal: options.signal }) : undefined
-    const incarnation = last?.incarnation ?? stream?.incarnation ?? UNSTORED
-    const view = new EventView(name ?? "", incarnation, options, last?.number)
-    // If the page's reply is gone or another has taken its place, the page gets only an end.
-    const isThere = name && stream?.incarnation === incarnation
-    const follow = isThere ? (signal: AbortSignal) => followReply(this.#weir, name, { incarnation, signal }) : undefined
-    const page = new Relay({ view, follow, onError: reporter(options) })
-    page.readStored()
-    return page.response
+    return forPage(resume(this.#weir, name, checked(options)))
   }
 
   /** Ends a reply in all tabs, and aborts its model wherever that runs. A reply that has not begun yet starts no model. */
-  async stop(name: string | null | undefined, { signal }: { signal?: AbortSignal } = {}): Promise<void> {
-    if (name) await stop(this.#weir, name, { leavesMark: true, signal })
+  async stop(name: string | null | undefined, options: { signal?: AbortSignal } = {}): Promise<void> {
+    const { signal } = checked(options)
+    if (name) await forPage(stop(this.#weir, name, { leavesMark: true, signal }))
   }
 
   /** A reply as far as it is stored, or `undefined` if there is none. Rejects if it is trimmed. */
-  async read<Event = unknown>(name: string, { signal }: { signal?: AbortSignal } = {}): Promise<Reply<Event> | undefined> {
-    const batch = await readStored(this.#weir, name, signal)
+  async read<Event = unknown>(name: string, options: { signal?: AbortSignal } = {}): Promise<Reply<Event> | undefined> {
+    const batch = await forPage(readStored(this.#weir, name, checked(options).signal))
     return batch && replyOf(name, batch)
   }
 
   /** Waits until the replies that this client writes have ended, also those of the AI adapter. After `timeoutMs`, it interrupts them, and waits 3 s at most. */
-  async drain({ timeoutMs = Infinity }: { timeoutMs?: number } = {}): Promise<void> {
+  async drain(options: { timeoutMs?: number } = {}): Promise<void> {
+    const { timeoutMs = Infinity, ...others } = checked(options)
+    for (const other of Object.keys(others)) warnOnce(`drain has no option ${other}, only timeoutMs.`)
     if (!(timeoutMs >= 0 && (timeoutMs < 1e8 || timeoutMs === Infinity))) throw new RangeError("timeoutMs must be from 0 to a day, or Infinity")
     const ended = this.#untilEnded()
     if (timeoutMs === Infinity) await ended
@@ -114,6 +111,10 @@ async function copy(generate: Generate, draft: Draft<unknown>): Promise<void> {
     draft.appendEncoded(messageOf(event))
     if (draft.isFull) await draft.ready()
   }
+}
+
+function finisher<Event>(name: string, { onFinish }: WriteReplyOptions<Event>): ((outcome: Outcome<unknown>) => unknown) | undefined {
+  return onFinish && (({ batch, state, isStored }) => onFinish({ events: replyOf<Event>(name, batch).events, state, isStored }))
 }
 
 function replyOf<Event>(name: string, batch: ReplyBatch<unknown>): Reply<Event> {

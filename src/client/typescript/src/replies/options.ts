@@ -12,6 +12,15 @@ export interface Reply<Event = unknown> {
   state: ReplyState
 }
 
+/** A reply as its writer has it in the end. */
+export interface FinishedReply<Event = unknown> {
+  /** All that the model has yielded. A page may have shown any of it. */
+  events: Event[]
+  state: EndState
+  /** Whether Weir has confirmed all of these events, and the reply's end. */
+  isStored: boolean
+}
+
 export interface ReplyLifetime {
   /** The stream is deleted after this long without a reader. A day by default. */
   ttlSeconds?: number
@@ -32,10 +41,15 @@ export interface PageEventOptions {
   onError?: (error: unknown) => void
 }
 
-export interface BeginReplyOptions<Event = unknown> extends ReplyLifetime, PageEventOptions {
+export interface WriteReplyOptions<Event = unknown> {
+  /** Is called exactly once when the reply has ended, also during an outage and after the timeout of `drain`. Save the reply here. */
+  onFinish?: (reply: FinishedReply<Event>) => unknown
+}
+
+export interface BeginReplyOptions<Event = unknown> extends ReplyLifetime, PageEventOptions, WriteReplyOptions<Event> {
   /** By default, the page gets each event at once, before it is stored. With `false`, it gets only what is stored. */
   instant?: boolean
-  /** Gets the reply as it was stored, once it has ended. */
+  /** Gets the reply as it was stored, once it has ended. An outage skips it, unless there is an `onUnstored`. */
   onEnd?: (reply: Reply<Event>) => unknown
   /**
    * Lets the reply go on without a stream if Weir is silent for a second instead of beginning it, and is called before that. Such a
@@ -51,6 +65,6 @@ export interface BeginReplyOptions<Event = unknown> extends ReplyLifetime, PageE
 export interface ResumeReplyOptions extends PageEventOptions {
   /** The request's header `Last-Event-ID`. Without it, the page gets the reply from its beginning. */
   lastEventId?: string | null
-  /** Ends the search for the reply, which takes `retryForMs` while Weir is down. It has no effect on the response. */
+  /** Ends the search for the reply, which takes 10 s if it does not exist, and `retryForMs` while Weir is down. It has no effect on the response. */
   signal?: AbortSignal
 }

@@ -1,11 +1,10 @@
 // Sends a reply to one page, from the memory of its writer or from Weir.
 import { WeirError } from "../errors.ts"
+import { COMMENT_MS } from "../reading.ts"
 import { unref, type Timer } from "../runtime.ts"
 import { sleep } from "../time.ts"
 import type { ReplyBatch, View, WithJson } from "./format.ts"
 
-/** Proxies close a silent response, and Bun does so after 8 to 12 s. */
-const COMMENT_MS = 5000
 export const COMMENT = ":\n\n"
 /** While a page is this far behind, nothing more is kept for it. */
 const BUFFER_BYTES = 1024 * 1024

@@ -1,15 +1,30 @@
 // Stops a reply, even one whose stream does not exist yet.
 import { hasType, isMissing, isTransient, WeirError } from "../errors.ts"
+import { sleep } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import { incarnationOf } from "../write.ts"
 import { STOP_MARK_TYPE } from "./stored.ts"
 
+const MARK_POLL_MS = 1000
 const MIN_MARK_SECONDS = 300
 const MAX_MARK_SECONDS = 86_400
 
 export async function stop(weir: Weir, name: string, { leavesMark, signal }: { leavesMark: boolean; signal?: AbortSignal }): Promise<void> {
+  const own = [...weir.replies.drafts].filter((draft) => draft.name === name)
+  // A model in this process must not start another tool while Weir is being told.
+  for (const draft of own) draft.stop()
+  if (own.some(({ isUnstored }) => isUnstored)) return
   const existed = await closeIfExists(weir, name, signal)
   if (!existed && leavesMark) await leaveStopMark(weir, name, signal)
+}
+
+/** Resolves when another process has stopped a reply that has no stream, which it does by leaving a mark. */
+export async function untilMarked(weir: Weir, name: string, signal: AbortSignal): Promise<void> {
+  for (;;) {
+    await sleep(MARK_POLL_MS, signal)
+    const stream = await weir.head(name, { signal }).catch(() => undefined)
+    if (stream?.closed && !stream.abandoned) return
+  }
 }
 
 /** Takes the place of a missing stream. The mark outlasts the retries of the reply's create. */

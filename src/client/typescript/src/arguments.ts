@@ -1,0 +1,33 @@
+// Checks what plain JavaScript passes. A wrong argument would otherwise be ignored.
+
+/** The type of each option that has one of these. */
+const TYPES: Record<string, string> = {
+  endEvent: "function",
+  incarnation: "string",
+  instant: "boolean",
+  lastEventId: "string",
+  offset: "string",
+  onEnd: "function",
+  onError: "function",
+  onFinish: "function",
+  onRestart: "function",
+  onUnstored: "function",
+  waitUntil: "function",
+}
+
+export function checked<Options>(options: Options): Options {
+  if (typeof options !== "object" || options === null || Array.isArray(options) || options instanceof AbortSignal) {
+    throw new TypeError(`the options must be an object with named fields, not ${kindOf(options)}`)
+  }
+  for (const [name, value] of Object.entries(options)) {
+    const type = TYPES[name]
+    // An option may be turned off with any falsy value, as in `isEnabled && save`.
+    if (type && value && typeof value !== type) throw new TypeError(`${name} must be a ${type}, not ${kindOf(value)}`)
+  }
+  return options
+}
+
+export function kindOf(value: unknown): string {
+  if (value === null || value === undefined) return String(value)
+  return `a value of the type ${typeof value === "object" ? (value.constructor?.name ?? "object") : typeof value}`
+}
