@@ -26,6 +26,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 import httpx
 from support import NODES, PATIENT, PROXIES, TEXT, TOKEN, Case, collect, new_name, run_program, weir
 from weir_client import AsyncWeir, RestartError, Weir, WeirError
+from weir_client._pool import Pools
 from weir_kit import wait_until
 
 
@@ -38,7 +39,7 @@ def plan(number):
 
 def first_post_gets(replace):
     """The next POST takes effect, but its response is the result of `replace`."""
-    send = httpx.AsyncClient.send
+    send = Pools.handle_async_request
     pending = [replace]
 
     async def replacing(client, request, **options):
@@ -48,7 +49,7 @@ def first_post_gets(replace):
         await response.aclose()
         return pending.pop()()
 
-    return mock.patch.object(httpx.AsyncClient, "send", replacing)
+    return mock.patch.object(Pools, "handle_async_request", replacing)
 
 
 class Tests(Case):

@@ -8,12 +8,15 @@ import ssl
 import subprocess
 import tempfile
 import threading
+import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
+import httpx
 from gateway import NDJSON, Gateway
 from support import NODES, PATIENT, UNHURRIED, UnhurriedCase, collect, new_name, timing_out, weir
 from weir_client import AsyncWeir, Weir
+from weir_client._http1 import ResponseParser, encode_request
 from weir_kit import wait_until
 
 
@@ -155,6 +158,10 @@ class Connections(UnhurriedCase):
             tls.load_cert_chain(f"{directory}/localhost.crt", f"{directory}/localhost.key")
             return f"{directory}/ca.crt"
 
+        def follow_distrusting():
+            with Weir(gateway.url, **(UNHURRIED | {"retry_for": 0})) as distrusting:
+                next(distrusting.follow(self.name))
+
         def require_cookie(exchange):
             if exchange.headers["cookie"] != "node=1":
                 exchange.respond(503, {"set-cookie": "node=1; Path=/"})
@@ -171,3 +178,43 @@ class Connections(UnhurriedCase):
         writer = impatient.writer(self.name)
         issue()
         self.assertIn("CERTIFICATE_VERIFY_FAILED", str(self.assert_fails("unavailable", lambda: writer.append(2))))
+        self.assertIn("CERTIFICATE_VERIFY_FAILED", str(self.assert_fails("unavailable", follow_distrusting)))
+
+
+class Http1(unittest.TestCase):
+    def parse(self, response, piece_bytes):
+        """Returns the status, the body, whether the response has ended, and whether its connection may be used again."""
+        buffer, head, body = bytearray(), None, b""
+        parser = ResponseParser(buffer)
+        for start in range(0, len(response), piece_bytes):
+            buffer += response[start : start + piece_bytes]
+            head = head or parser.take_head()
+            body += parser.take_body() if head else b""
+        self.assertEqual(buffer, b"")
+        return head.status, body, parser.has_ended, parser.keeps_alive
+
+    def test_each_framing_is_read_however_it_is_cut(self):
+        chunked = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: Chunked\r\n\r\n"
+        for response, expected in [
+            (chunked + b"2\r\n\r\n\r\nA;x=y\r\n0123456789\r\n0\r\n\r\n", (200, b"\r\n0123456789", True, True)),
+            (chunked + b"1\r\na\r\n0\r\ntrailer: 1\r\n\r\n", (200, b"a", True, True)),
+            (chunked + b"1\r\na\r\n", (200, b"a", False, True)),
+            (b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 503\r\ncontent-length:2\r\n\r\nab", (503, b"ab", True, True)),
+            (b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: Close\r\n\r\n", (200, b"", True, False)),
+            (b"HTTP/1.0 200 OK\r\nContent-Length: 1\r\n\r\na", (200, b"a", True, False)),
+            (b"HTTP/1.1 204 No Content\r\n\r\n", (204, b"", True, True)),
+            (b"HTTP/1.1 200 OK\r\n\r\nuntil the end", (200, b"until the end", False, False)),
+        ]:
+            for piece_bytes in [1, 7, 1000]:
+                self.assertEqual(self.parse(response, piece_bytes), expected, response)
+
+    def test_malformed_responses_and_headers_are_refused(self):
+        for response in [
+            b"SSH-2.0\r\n\r\n",
+            b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n",
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n-1\r\n",
+            b"HTTP/1.1 200 OK\r\n" + b"x" * 200_000,
+        ]:
+            self.assertRaises(httpx.RemoteProtocolError, self.parse, response, 1000)
+        request = httpx.Request("POST", NODES[0], headers={"authorization": "a\r\nother: b"})
+        self.assertRaises(httpx.LocalProtocolError, encode_request, request)

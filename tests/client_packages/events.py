@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import functools
+import http.server
 import json
 import re
 import threading
@@ -12,12 +13,13 @@ from unittest import mock
 
 from gateway import Gateway
 from support import NODES, UNHURRIED, UnhurriedCase, new_name, run_program, weir
-from weir_client import AsyncWeir, Reply, Weir, WeirError
+from weir_client import AsyncWeir, FinishedReply, Reply, Weir, WeirError
 from weir_kit import wait_until
 
 from replies import body_of, drop, model, read_until, user, with_client
 
-CASES = json.loads(Path(__file__).with_name("events.json").read_bytes())["cases"]
+SHARED = json.loads(Path(__file__).with_name("events.json").read_bytes())
+CASES = SHARED["cases"]
 PATIENT = {"writer_timeout_seconds": 600}
 COMPLETE = {"state": "complete"}
 INTERRUPTED = {"state": "interrupted"}
@@ -86,7 +88,7 @@ class SharedCases(UnhurriedCase):
                 ending = asyncio.create_task(asyncio.to_thread(self.end, name, case, drain))
                 try:
                     if way == "write":
-                        return await client.replies.write(name, generate)
+                        return await client.replies.write(name, generate, **options)
                     return await body_of(await client.replies.begin(name, generate, **options))
                 finally:
                     await ending
@@ -103,26 +105,27 @@ class SharedCases(UnhurriedCase):
 
             generate = functools.partial(blocking_model, *self.steps(case, wait))
             if way == "write":
-                return client.replies.write(name, generate)
+                return client.replies.write(name, generate, **options)
             return b"".join(client.replies.begin(name, generate, **options).body)
 
     def check_way(self, case, write, way):
-        name, ended, errors = new_name(), [], []
+        name, ended, finished, errors = new_name(), [], [], []
         if way == "write":
             weir.replies.reserve(name, **PATIENT)
             response = weir.replies.resume(name)
             try:
-                state = write(name, case, way)
+                state = write(name, case, way, on_finish=finished.append)
             except (KeyError, TypeError) as error:
                 errors.append(error)
                 state = "failed"
             sent = sent_by(response)
         else:
             options = {"instant": way == "instant", "on_end": ended.append, "on_error": errors.append}
-            sent = events_in(write(name, case, way, **PATIENT, **options))
+            sent = events_in(write(name, case, way, **PATIENT, **options, on_finish=finished.append))
             self.assertEqual(ended, [weir.replies.read(name)])
             state = ended[0].state
         self.assertEqual((state, len(errors)), (case["state"], case["state"] == "failed"))
+        self.assertEqual(finished, [FinishedReply(events=case["events"], state=state, is_stored=True)])
         self.assertEqual(sent, self.check_stored(name, case))
 
     def check_abandoned(self, case):
@@ -161,6 +164,63 @@ class SharedCases(UnhurriedCase):
         for name, check in checks.items():
             with self.subTest(name):
                 check.result()
+
+    def check_outage(self, case, way):
+        name, finished, yielded, released = new_name(), [], threading.Event(), threading.Event()
+        # The outage must outlast the model, unless it is to abort that.
+        retry_for = {"wait": 0, "drain": 300}.get(case["end"], 5)
+        last = {"return": [], "throw": [KeyError("secret")]}.get(case["end"], [released.wait])
+        with Gateway(NODES[0]) as gateway, ThreadPoolExecutor() as pool:
+            client = Weir(gateway.url, **UNHURRIED | {"retry_for": retry_for})
+            steps = [lambda: setattr(gateway, "rule", drop), 1, yielded.set, *last]
+            options = {**PATIENT, "on_error": id} if way == "begin" else {}
+            method = getattr(client.replies, way)
+            name = reserved(name) if way == "write" else name
+            pool.submit(method, name, lambda: blocking_model(*steps), on_finish=finished.append, **options)
+            try:
+                wait_until(lambda: yielded.is_set() or finished, "the event")
+                client.replies.drain(0 if case["end"] == "drain" else None)
+                self.assertEqual(finished, [FinishedReply(events=[1], state=case["state"], is_stored=False)])
+            finally:
+                released.set()
+                gateway.rule = lambda _: None
+                with contextlib.suppress(WeirError):
+                    client.disconnect()
+        self.assertEqual(len(finished), 1)
+
+    def test_reply_is_saved_once_during_an_outage(self):
+        with ThreadPoolExecutor(8) as pool:
+            checks = {
+                f"{way}: {case['name']}": pool.submit(self.check_outage, case, way)
+                for case in SHARED["outages"]
+                for way in ["begin", "write"]
+            }
+        for name, check in checks.items():
+            with self.subTest(name):
+                check.result()
+
+    def test_no_call_takes_another_server_for_weir(self):
+        class Stranger(http.server.BaseHTTPRequestHandler):
+            def respond(self):
+                body = case["body"].encode()
+                self.send_response_only(case["status"])
+                for name, value in {**case["headers"], "content-length": len(body)}.items():
+                    self.send_header(name, value)
+                self.end_headers()
+                self.wfile.write(b"" if self.command == "HEAD" else body)
+
+            do_HEAD = do_GET = do_PUT = do_POST = do_DELETE = respond
+
+        server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Stranger))
+        threading.Thread(target=server.serve_forever).start()
+        self.addCleanup(server.shutdown)
+        client = self.enterContext(Weir(f"http://127.0.0.1:{server.server_port}", retry_for=0))
+        calls = [client.head, client.delete, client.replies.stop, client.replies.fail, client.replies.read]
+        calls += [functools.partial(client.delete, incarnation="1"), lambda name: client.trim(name, "now")]
+        for case in SHARED["strangers"]:
+            for call in calls:
+                with self.subTest(case["name"], call=call):
+                    self.assert_fails("unknown", functools.partial(call, "a"))
 
 
 class EventCase(UnhurriedCase):
@@ -276,6 +336,51 @@ class Instant(EventCase):
         self.assertEqual(self.ended, [Reply(events=[1], state="complete")])
 
 
+class Races(EventCase):
+    def test_with_on_unstored_on_end_gets_a_reply_that_an_outage_has_cut_off(self):
+        gateway = self.enterContext(Gateway(NODES[0]))
+        with Weir(gateway.url, **UNHURRIED | {"retry_for": 0}) as client:
+            self.begin(client, lambda: setattr(gateway, "rule", drop), 1, on_unstored=id)
+            client.replies.drain()
+        self.assertEqual([reply.events for reply in self.ended], [[1]])
+
+    def test_resume_waits_for_a_reply_that_begins_a_moment_later(self):
+        asked = []
+        client = self.enterContext(Weir(self.enterContext(Gateway(NODES[0], asked.append)).url, **UNHURRIED))
+        resumed = self.enterContext(ThreadPoolExecutor()).submit(client.replies.resume, self.name)
+        wait_until(lambda: len(asked) > 1, "a second look")
+        self.begin(weir, 1)
+        self.assertEqual(data_of(resumed.result()), [1, COMPLETE])
+
+    def test_stop_reaches_an_unstored_reply_in_its_own_process_at_once_and_in_another_when_weir_is_back(self):
+        gate = threading.Event()
+        self.addCleanup(gate.set)
+        for is_own in [True, False]:
+            gateway = self.enterContext(Gateway(NODES[0], drop))
+            client = self.enterContext(Weir(gateway.url, **UNHURRIED | {"retry_for": 0}))
+            response = self.begin(client, 1, gate.wait, on_unstored=id)
+            received = self.read_until(response, b"data: 1")
+            if not is_own:
+                gateway.rule = lambda _: None
+            (client if is_own else weir).replies.stop(self.name)
+            self.assertEqual(data_in(received + b"".join(response.body)), [1, {"state": "stopped"}])
+
+    def test_reserved_reply_can_be_failed_unless_a_worker_has_begun_it(self):
+        page = weir.replies.resume(reserved(self.name))
+        self.assertEqual((weir.replies.fail(self.name), data_of(page)), (True, [{"state": "failed"}]))
+        self.assert_fails("stream-exists", lambda: weir.replies.write(self.name, self.fail))
+        weir.create(plain := new_name())
+        self.assertEqual([weir.replies.fail(name) for name in (self.name, plain, new_name())], [False] * 3)
+        begun = reserved(new_name())
+        self.assertEqual(weir.replies.write(begun, lambda: [weir.replies.fail(begun)]), "complete")
+        self.assertEqual(weir.replies.read(begun).events, [False])
+
+    def test_response_that_outlives_its_loop_names_the_right_client(self):
+        response = asyncio.run(AsyncWeir(NODES, **UNHURRIED).replies.begin(self.name, lambda: model(asyncio.Event())))
+        with self.assertRaisesRegex(RuntimeError, "use the blocking client"):
+            asyncio.run(body_of(response))
+
+
 class Workers(EventCase):
     def test_job_that_is_stopped_or_overdue_in_its_queue_starts_no_model(self):
         stopped, overdue, unknown = names = [new_name() for _ in range(3)]
@@ -368,7 +473,10 @@ print(weir.replies.write(name, generate))
     def test_cancellation_disconnect_and_the_end_of_the_loop_interrupt_a_reply(self):
         async def run(name, end):
             client = AsyncWeir(NODES, **UNHURRIED)
-            job = asyncio.create_task(client.replies.write(reserved(name), lambda: model(1, asyncio.Event())))
+            writing = client.replies.write(
+                reserved(name), lambda: model(1, asyncio.Event()), on_finish=self.ended.append
+            )
+            job = asyncio.create_task(writing)
             while not ((reply := await client.replies.read(name)) and reply.events):
                 await asyncio.sleep(0.01)
             if end == "cancel":
@@ -382,6 +490,8 @@ print(weir.replies.write(name, generate))
             with self.subTest(end):
                 asyncio.run(run(name := new_name(), end))
                 self.assertEqual(weir.replies.read(name), Reply(events=[1], state="interrupted"))
+                self.assertEqual([(reply.events, reply.state) for reply in self.ended], [([1], "interrupted")])
+                self.ended.clear()
 
 
 class Pages(EventCase):
@@ -479,6 +589,11 @@ print(sum(b"complete" in page.get() for page in pages), flush=True)
         id = f"id: {id_of(last)}\n"
         self.assertEqual(last, id + 'data: {"type":"complete"}\n\n')
         self.assertEqual(sent_by(weir.replies.resume(self.name, end_event=lambda _: None))[1], id + "\n")
+        # Firefox drops an end without data, and asks again with the id before it.
+        for last_id in [id_of(last).replace("end", "1"), "gone:1"]:
+            self.assertEqual(
+                weir.replies.resume(self.name, last_event_id=last_id, end_event=lambda _: None).status, 204
+            )
         with self.assertLogs("weir_client", "ERROR"):
             self.assertEqual(data_of(weir.replies.resume(self.name, end_event=int)), [1, COMPLETE])
 

@@ -9,8 +9,8 @@ import unittest
 import uuid
 from unittest import mock
 
-import httpx
 from weir_client import Weir, WeirError
+from weir_client._pool import Pools
 
 NODES = os.environ["NODES"].split()
 PROXIES = os.environ["PROXIES"].split()
@@ -37,14 +37,14 @@ def collect(batches):
 
 def timing_out(is_unanswered):
     """Shortens the timeout only of requests that the test never answers, so that a slow machine fails no other."""
-    send = httpx.AsyncClient.send
+    send = Pools.handle_async_request
 
     async def shortening(client, request, **options):
         if is_unanswered(request):
             request.extensions["timeout"].update(read=0.5, write=0.5)
         return await send(client, request, **options)
 
-    return mock.patch.object(httpx.AsyncClient, "send", shortening)
+    return mock.patch.object(Pools, "handle_async_request", shortening)
 
 
 def run_program(name, code, first=""):

@@ -9,7 +9,14 @@ from ._pages import Page, PageOptions
 from ._replies.api import AsyncReplies
 from ._replies.blocking import BlockingResponse, Replies
 from ._replies.format import EndState, ReplyState
-from ._replies.options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions
+from ._replies.options import (
+    BeginReplyOptions,
+    FinishedReply,
+    Reply,
+    ReserveReplyOptions,
+    ResumeReplyOptions,
+    WriteReplyOptions,
+)
 from ._replies.response import Response
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._sync import Weir, Writer
@@ -28,6 +35,7 @@ __all__ = [
     "ConnectionOptions",
     "CreateOptions",
     "EndState",
+    "FinishedReply",
     "FollowOptions",
     "ListOptions",
     "ListedStream",
@@ -51,6 +59,7 @@ __all__ = [
     "WakeStream",
     "Weir",
     "WeirError",
+    "WriteReplyOptions",
     "Writer",
     "WriterOptions",
 ]

@@ -104,6 +104,11 @@ def warn_once(warning: str) -> None:
     log.warning(warning)
 
 
+@cache
+def log_error_once(error: str) -> None:
+    log.error(error)
+
+
 def defined(fields: Fields) -> dict[str, str]:
     """Headers or parameters as text, without those that are `None` or `False`."""
     given = {name: value for name, value in fields.items() if value is not None and value is not False}
@@ -232,8 +237,11 @@ class Connection:
         request = self._request(node, call, progress.secret, patience)
         is_write = call.method not in READS
         try:
-            with logged_at_debug():
-                response = await self._http.send(request, stream=True)
+            if call.is_bulk:
+                response = await self._http.send_bulk(request)
+            else:
+                with logged_at_debug():
+                    response = await self._http.send(request, stream=True)
             if not response.is_success or not call.is_streamed:
                 try:
                     await response.aread()

@@ -1,17 +1,19 @@
 """
-A transport for bulk requests, which joins h11 directly to asyncio.
+A transport for bulk requests, which speaks HTTP/1.1 directly on asyncio.
 
 That of httpx takes a dozen turns of the event loop for each request. They would be most of the sender's CPU time, and in
 each of them its thread may have to wait for the interpreter's lock.
 """
 
 import asyncio
+import math
 import ssl
 from collections.abc import AsyncIterator
 from typing import cast
 
-import h11
 import httpx
+
+from ._http1 import ResponseParser, encode_request
 
 # Many proxies close a connection that has been idle for 5 s.
 IDLE_SECONDS = 4
@@ -63,65 +65,88 @@ class Wire(asyncio.Protocol, httpx.AsyncByteStream):
     """One connection, which is also the body of its current response."""
 
     def __init__(self) -> None:
-        self._http = h11.Connection(h11.CLIENT)
-        self._received = asyncio.Event()
+        self._loop = asyncio.get_running_loop()
+        self._buffer = bytearray()
+        self._response: ResponseParser | None = None
+        self._is_lost = False
         self._timeout = 0.0
-        self._expiry: asyncio.TimerHandle | None = None
+        # While a response is awaited. Its result says whether anything has happened in time.
+        self._arrival: asyncio.Future[bool] | None = None
+        # The end of that wait, or else of the idle connection. Moving a timer for each request would cost more.
+        self._deadline = math.inf
+        self._timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
 
     def data_received(self, data: bytes) -> None:
-        self._http.receive_data(data)
-        self._received.set()
+        self._buffer += data
+        if self._arrival and not self._arrival.done():
+            self._arrival.set_result(True)
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._is_lost = True
         self.data_received(b"")
+        if self._timer:
+            self._timer.cancel()
 
     def close(self) -> None:
         if not self._transport.is_closing():
             self._transport.abort()
 
     def is_reusable(self) -> bool:
-        unread, has_ended = self._http.trailing_data
-        return self._http.our_state is h11.IDLE and not (unread or has_ended or self._transport.is_closing())
+        is_idle = self._response is None or (self._response.has_ended and self._response.keeps_alive)
+        return is_idle and not (self._buffer or self._transport.is_closing())
 
     async def exchange(self, request: httpx.Request, timeout: float) -> httpx.Response:
-        if self._expiry:
-            self._expiry.cancel()
         if self._transport.is_closing():
             raise httpx.ConnectError("the connection was closed at once")
         self._timeout = timeout
-        try:
-            head = h11.Request(method=request.method, target=request.url.raw_path, headers=request.headers.raw)
-        except h11.LocalProtocolError as cause:
-            raise httpx.LocalProtocolError(str(cause)) from cause
-        events = [head, h11.Data(request.content), h11.EndOfMessage()]
-        self._transport.write(b"".join([self._http.send(event) or b"" for event in events]))
-        event = await self._next_event()
-        while isinstance(event, h11.InformationalResponse):
-            event = await self._next_event()
-        if not isinstance(event, h11.Response):
-            raise httpx.RemoteProtocolError("the connection has ended without a response")
-        return httpx.Response(event.status_code, headers=event.headers.raw_items(), stream=self)
+        self._transport.write(encode_request(request))
+        response = self._response = ResponseParser(self._buffer)
+        while not (head := response.take_head()):
+            await self._receive()
+        return httpx.Response(head.status, headers=head.headers, stream=self)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        while isinstance(event := await self._next_event(), h11.Data):
-            yield bytes(event.data)
-        if self._http.our_state is h11.DONE and self._http.their_state is h11.DONE:
-            self._http.start_next_cycle()
+        response = cast(ResponseParser, self._response)
+        while not response.has_ended:
+            if piece := response.take_body():
+                yield piece
+            elif self._is_lost and response.ends_with_connection:
+                break
+            elif not response.has_ended:
+                await self._receive()
         # The loop keeps a connection alive, also after its client was dropped.
-        self._expiry = asyncio.get_running_loop().call_later(IDLE_SECONDS, self.close)
+        self._set_deadline(self._loop.time() + IDLE_SECONDS)
 
-    async def _next_event(self) -> object:
+    async def _receive(self) -> None:
+        if self._is_lost:
+            raise httpx.RemoteProtocolError("the connection has ended early")
+        self._arrival = self._loop.create_future()
+        self._set_deadline(self._loop.time() + self._timeout)
         try:
-            while (event := self._http.next_event()) is h11.NEED_DATA:
-                self._received.clear()
-                async with asyncio.timeout(self._timeout):
-                    await self._received.wait()
-        except TimeoutError as cause:
-            raise httpx.ReadTimeout("the node did not respond in time") from cause
-        except h11.RemoteProtocolError as cause:
-            _, has_ended = self._http.trailing_data
-            raise httpx.RemoteProtocolError("the connection has ended early" if has_ended else str(cause)) from cause
-        return event
+            if not await self._arrival:
+                raise httpx.ReadTimeout("the node did not respond in time")
+        finally:
+            self._arrival = None
+            self._deadline = math.inf
+
+    def _set_deadline(self, deadline: float) -> None:
+        self._deadline = deadline
+        if self._timer and self._timer.when() <= deadline:
+            return
+        if self._timer:
+            self._timer.cancel()
+        self._timer = self._loop.call_at(deadline, self._on_timer)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        if self._deadline == math.inf:
+            return
+        if self._loop.time() < self._deadline:
+            self._set_deadline(self._deadline)
+        elif self._arrival is None:
+            self.close()
+        elif not self._arrival.done():
+            self._arrival.set_result(False)

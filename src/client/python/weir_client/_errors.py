@@ -1,6 +1,7 @@
 """Errors, and how a response becomes one."""
 
 import contextlib
+import ssl
 from typing import Literal
 
 import httpx
@@ -8,6 +9,8 @@ import httpx
 from ._repeat import GATEWAY_ERRORS, is_worth_repeating
 
 PROBLEM_TYPE = "application/problem+json"
+# Has the type of a problem whose body is left out, as in a response to HEAD.
+PROBLEM_HEADER = "weir-problem"
 PROBLEM_PREFIX = "urn:weir:problem:"
 
 # The type of a response without a problem in its body: one to HEAD, or a proxy's.
@@ -85,6 +88,14 @@ def is_transient(error: WeirError) -> bool:
     return error.type in TRANSIENT or is_worth_repeating(error.status, error.type)
 
 
+def is_permanent(error: WeirError) -> bool:
+    """Whether a request has failed for a cause that only another configuration removes: a certificate, or no TLS at all."""
+    cause = error.__cause__
+    while cause and not isinstance(cause, ssl.SSLError):
+        cause = cause.__cause__ or cause.__context__
+    return isinstance(cause, ssl.SSLCertVerificationError) or getattr(cause, "reason", None) == "WRONG_VERSION_NUMBER"
+
+
 def is_problem(headers: httpx.Headers) -> bool:
     """Whether an error response is Weir's own, rather than a proxy's."""
     content_type: str = headers.get("content-type", "")
@@ -108,8 +119,9 @@ def as_restart(error: WeirError, name: str) -> WeirError:
 
 def type_of_status(response: httpx.Response) -> str:
     type = TYPE_OF_STATUS.get(response.status_code, "unknown")
-    # A proxy that has lost its route says nothing about the stream.
-    return "unknown" if type in MISSING and not is_problem(response.headers) else type
+    # A proxy that has lost its route says nothing about the stream, and nor does another API's problem.
+    may_be_of_weir = is_problem(response.headers) and not response.content
+    return "unknown" if type in MISSING and not may_be_of_weir else type
 
 
 def parse_problem(response: httpx.Response) -> tuple[str | None, str]:
@@ -121,4 +133,4 @@ def parse_problem(response: httpx.Response) -> tuple[str | None, str]:
             return body["error"]["code"].lower().replace("_", "-"), body["error"]["message"]
         if body["type"].startswith(PROBLEM_PREFIX):
             return body["type"].removeprefix(PROBLEM_PREFIX), body["detail"]
-    return None, response.text[:200]
+    return response.headers.get(PROBLEM_HEADER), response.text[:200]

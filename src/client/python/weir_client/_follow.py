@@ -15,7 +15,16 @@ import httpx
 
 from ._connection import Call, Connection, checked, log
 from ._credential import Credential, Secret
-from ._errors import MISSING, RestartError, RestartReason, WeirError, as_restart, is_transient, restart_error
+from ._errors import (
+    MISSING,
+    RestartError,
+    RestartReason,
+    WeirError,
+    as_restart,
+    is_permanent,
+    is_transient,
+    restart_error,
+)
 from ._messages import decode, format_of
 from ._repeat import MAX_BACKOFF_SECONDS, backoff, retry_after
 from ._streams import Batch, ReadOptions, check_start, read_call
@@ -132,7 +141,7 @@ async def follow(
                 if start.get("offset") == "now":
                     start = {}
                 pause = CREATION_POLL_SECONDS
-            elif is_transient(error):
+            elif is_transient(error) and not is_permanent(error):
                 log.info("resuming a live read: %s", error)
                 pause = retry_after(error.headers)
                 cause = error

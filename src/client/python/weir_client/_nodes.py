@@ -14,7 +14,8 @@ DETOUR_SECONDS = 60
 def base_url(text: str) -> str:
     """A node's URL may have a path, behind a proxy."""
     url = httpx.URL(text)
-    if url.scheme not in ("http", "https") or not url.host or url.userinfo or url.query:
+    is_list = url.path.rstrip("/").endswith("/v1/streams")
+    if url.scheme not in ("http", "https") or not url.host or url.userinfo or url.query or is_list:
         raise ValueError("a node's URL must look like http://127.0.0.1:4437, without credentials or a query")
     return str(url).rstrip("/").removesuffix("/v1/stream")
 

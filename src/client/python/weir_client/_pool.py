@@ -47,6 +47,13 @@ class PoolingClient(httpx.AsyncClient):
         headers = self._usual_headers | headers
         return httpx.Request(method, url, headers=headers, content=content, cookies=self.cookies, extensions=extensions)
 
+    async def send_bulk(self, request: httpx.Request) -> httpx.Response:
+        """`send` would also handle logins, redirects, hooks and logs, of which a bulk request has none."""
+        response = await self._transport_for_url(request.url).handle_async_request(request)
+        response.request = request
+        self.cookies.extract_cookies(response)
+        return response
+
     def _init_transport(self, *args: Any, **options: Any) -> Transport:
         return Pools(partial(super()._init_transport, *args, **options), partial(DirectTransport, self._context))
 

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Generator
 from concurrent.futures import CancelledError
 from typing import TypeVar
 
+from ._django import closing_connections
 from ._threads import Latch, call_soon, choose_threads, running_loop
 
 T = TypeVar("T")
@@ -59,7 +60,7 @@ async def run_on(loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[T
 
 async def call_in_thread(callback: Callable[[T], object], argument: T) -> None:
     """The application's function may block, and the loop has keep-alives to send."""
-    result = await asyncio.to_thread(callback, argument)
+    result = await asyncio.to_thread(closing_connections, callback, argument)
     if inspect.isawaitable(result):
         await result
 

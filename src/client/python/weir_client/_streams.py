@@ -10,7 +10,7 @@ from urllib.parse import quote
 import httpx
 
 from ._connection import Call, Connection, Fields, checked
-from ._errors import MISSING, WeirError, as_restart, restart_error
+from ._errors import MISSING, PROBLEM_HEADER, WeirError, as_restart, is_problem, restart_error
 from ._messages import JSON_TYPE, body_of, decode, format_of
 
 # An offset that only this package knows. Unlike `-1`, it is refused once the stream has lost its beginning.
@@ -197,6 +197,7 @@ async def trim(connection: Connection, name: str, before: str, conditions: Condi
     conditions = checked(conditions, Conditions)
     headers = {**condition_headers(conditions), "weir-trim-before": before}
     response = await connection.call(Call("POST", stream_path(name), headers=headers))
+    require_acknowledgement(response)
     earliest: str = response.headers.get("stream-earliest-offset", "-1")
     return earliest
 
@@ -204,7 +205,29 @@ async def trim(connection: Connection, name: str, before: str, conditions: Condi
 async def require_head(connection: Connection, name: str, incarnation: str | None = None) -> StreamInfo:
     """Fails if the stream is missing, or is another incarnation."""
     call = Call("HEAD", stream_path(name), headers={"stream-incarnation": incarnation})
-    return info_of((await connection.call(call)).headers)
+    try:
+        return info_of((await connection.call(call)).headers)
+    except WeirError as error:
+        if error.type in MISSING and PROBLEM_HEADER not in error.headers:
+            await require_weir(connection, name)
+        raise
+
+
+async def require_weir(connection: Connection, name: str) -> None:
+    """Earlier releases name a problem only in its body. Without that, their response to HEAD looks like another API's."""
+    try:
+        tail_of((await connection.call(Call("GET", stream_path(name), {"offset": "now"}))).headers)
+    except WeirError as error:
+        # A client that may not read gets a refusal.
+        if error.type not in MISSING and not (error.status in (401, 403) and is_problem(error.headers)):
+            raise
+
+
+def require_acknowledgement(response: httpx.Response) -> None:
+    """Any server may respond with an empty success, but only Weir names the stream's incarnation."""
+    if "stream-incarnation" not in response.headers:
+        message = "the response has no Stream-Incarnation: check that the URL points to Weir"
+        raise WeirError(message, response=response, is_outcome_unknown=True)
 
 
 async def head(connection: Connection, name: str) -> StreamInfo | None:
@@ -224,7 +247,7 @@ async def delete(connection: Connection, name: str, conditions: Conditions) -> N
             **condition_headers(conditions),
             "stream-incarnation": given or await incarnation_of(connection, name),
         }
-        await connection.call(Call("DELETE", stream_path(name), headers=headers))
+        require_acknowledgement(await connection.call(Call("DELETE", stream_path(name), headers=headers)))
     except WeirError as error:
         is_replaced = error.type == "incarnation-mismatch" and error.is_outcome_unknown and not given
         if error.type not in MISSING and not is_replaced:

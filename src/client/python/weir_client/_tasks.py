@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Callable, Coroutine, Hashable
 from typing import TypeVar
 
+from ._django import context_without_request
+
 T = TypeVar("T")
 
 # Each with its owner. An event loop refers to its tasks only weakly, and the application may drop its client.
@@ -12,11 +14,25 @@ _shared: dict[Hashable, asyncio.Task[None]] = {}
 
 
 def start_task(work: Coroutine[object, None, T], owner: object = None) -> asyncio.Task[T]:
-    """The task has a copy of the caller's context variables, and is outside the caller's anyio cancel scopes."""
-    task = asyncio.create_task(work)
+    """
+    The task has a copy of the caller's context variables, and is outside the caller's anyio cancel scopes. One with an owner
+    may outlive its request.
+    """
+    task = asyncio.create_task(work, context=None if owner is None else context_without_request())
     _owners[task] = owner
     task.add_done_callback(_owners.pop)
     return task
+
+
+async def first_of(*waits: Coroutine[object, None, object]) -> None:
+    """Returns when one of them has ended, and ignores its error."""
+    tasks = [start_task(wait) for wait in waits]
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            if not task.cancel() and not task.cancelled():
+                task.exception()
 
 
 async def share(key: Hashable, work: Callable[[], Coroutine[object, None, None]], owner: object = None) -> None:

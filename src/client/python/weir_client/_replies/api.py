@@ -6,21 +6,21 @@ from functools import partial
 from typing import Unpack, cast
 
 from .._connection import checked
-from .._streams import Batch, head
+from .._streams import Batch
 from .._tasks import start_task
 from .backend import Backend, OnError
-from .claim import ClaimOptions, reserve
-from .draft import Draft, DraftOptions, detached
-from .events import EVENTS, UNSTORED, EventCopier, EventReader, EventView, parse_event_id
+from .claim import ClaimOptions, fail_unclaimed, reserve
+from .draft import Draft, DraftOptions, Outcome, detached
+from .events import EVENTS, UNSTORED, EventCopier, EventReader, EventView
 from .format import EndState
-from .model import Generate, Model
-from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions
-from .relay import Relay
-from .response import Response, body_of, no_content
+from .model import Generate, Model, RunningModel
+from .options import BeginReplyOptions, FinishedReply, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions
+from .response import Response
+from .resume import resume
 from .stop import stop
-from .stored import follow_reply, read_stored
+from .stored import read_stored
 
-BAD_EVENT_ID = b"Last-Event-ID is not the id of an event of a reply.\n"
+StartModel = Callable[[Draft], RunningModel]
 
 
 class AsyncReplies:
@@ -40,15 +40,7 @@ class AsyncReplies:
     ) -> Response:
         """Starts a reply, and returns it as server-sent events. It goes on without the page. Raises `stream-exists` if the name is taken."""
         check_generate(generate)
-        options = checked(options, BeginReplyOptions)
-        draft = Draft(self._backend, EVENTS, draft_options(name, options))
-
-        async def respond() -> Response:
-            page = draft.open_page(EventView(name, draft.incarnation or UNSTORED, options.get("end_event")))
-            start(draft, generate)
-            return await draft.respond(page)
-
-        return await detached(draft, respond)
+        return await begin(self._backend, name, partial(start_model, generate), options)
 
     async def reserve(self, name: str, **options: Unpack[ReserveReplyOptions]) -> None:
         """Creates a reply that a worker will `write`, so that pages can wait for it and stop it meanwhile. It needs cluster version 9."""
@@ -60,10 +52,15 @@ class AsyncReplies:
         )
         await reserve(self._backend, lifetime, options.get("start_timeout_seconds"))
 
+    async def fail(self, name: str) -> bool:
+        """Ends a reserved reply as failed, as when its job will never `write` it. Returns false, and changes nothing, if it has begun or ended."""
+        return await fail_unclaimed(self._backend.connection, EVENTS, name)
+
     async def write(
         self,
         name: str,
         generate: Callable[[], AsyncIterable[object] | Awaitable[AsyncIterable[object]]],
+        **options: Unpack[WriteReplyOptions],
     ) -> EndState:
         """
         Writes a reserved reply, and returns how it has ended. Raises if the model or Weir fails. It starts no model, and raises, for
@@ -71,37 +68,17 @@ class AsyncReplies:
         """
         check_generate(generate)
         errors: list[Exception] = []
-        draft = worker_draft(self._backend, name, errors.append)
-        return await write(draft, generate, errors)
+        draft = worker_draft(self._backend, name, options, errors.append)
+        return await write(draft, partial(start_model, generate), errors)
 
     async def resume(self, name: str | None, **options: Unpack[ResumeReplyOptions]) -> Response:
         """Returns the events after `last_event_id` as server-sent events. The status is 204 if the page has seen the end, or there is no name."""
-        options = checked(options, ResumeReplyOptions)
-        last_event_id = options.get("last_event_id")
-        last = parse_event_id(last_event_id) if last_event_id else None
-        if last_event_id and not last:
-            return Response(status=400, headers={"content-type": "text/plain"}, body=body_of(BAD_EVENT_ID))
-        if last and last.number is None:
-            return no_content()
-        if not name and not last:
-            return no_content()
-        connection = self._backend.connection
-        stream = await head(connection, name) if name else None
-        known = last or stream
-        incarnation = known.incarnation if known else UNSTORED
-        seen = last.number if last and last.number else 0
-        view = EventView(name or "", incarnation, options.get("end_event"), seen)
-        # If the page's reply is gone or another has taken its place, the page gets only an end.
-        is_there = stream and stream.incarnation == incarnation
-        follow = partial(follow_reply, connection, name, incarnation) if name and is_there else None
-        page = Relay(view, self._backend.resumable, options.get("on_error"), follow=follow)
-        page.read_stored()
-        return await page.response()
+        return await resume(self._backend, name, checked(options, ResumeReplyOptions))
 
     async def stop(self, name: str | None) -> None:
         """Ends a reply in all tabs, and cancels its model wherever that runs. A reply that has not begun yet starts no model."""
         if name:
-            await stop(self._backend.connection, name, leaves_mark=True)
+            await stop(self._backend, name, leaves_mark=True)
 
     async def read(self, name: str) -> Reply | None:
         """A reply as far as it is stored, or `None` if there is none. Raises if it is trimmed."""
@@ -121,6 +98,18 @@ def check_generate(generate: object) -> None:
         raise TypeError("generate must be a function that returns the events, so that a stopped reply starts no model")
 
 
+async def begin(backend: Backend, name: str, model: StartModel, options: BeginReplyOptions) -> Response:
+    options = checked(options, BeginReplyOptions)
+    draft = Draft(backend, EVENTS, draft_options(name, options))
+
+    async def respond() -> Response:
+        page = draft.open_page(EventView(name, draft.incarnation or UNSTORED, options.get("end_event")))
+        start(draft, model)
+        return await draft.respond(page)
+
+    return await detached(draft, respond)
+
+
 def draft_options(name: str, options: BeginReplyOptions) -> DraftOptions:
     on_end = options.get("on_end")
     return DraftOptions(
@@ -130,20 +119,34 @@ def draft_options(name: str, options: BeginReplyOptions) -> DraftOptions:
         instant=options.get("instant", True),
         on_unstored=options.get("on_unstored"),
         on_end=(lambda batch: on_end(reply_of(name, batch))) if on_end else None,
+        on_finish=finisher(name, options),
         on_error=options.get("on_error"),
     )
 
 
-def worker_draft(backend: Backend, name: str, on_error: OnError) -> Draft:
-    return Draft(backend, EVENTS, DraftOptions(name=name, is_reserved=True, on_error=on_error))
+def finisher(name: str, options: WriteReplyOptions) -> Callable[[Outcome], object] | None:
+    on_finish = options.get("on_finish")
+    if not on_finish:
+        return None
+
+    def finish(outcome: Outcome) -> object:
+        events = reply_of(name, outcome.batch).events
+        return on_finish(FinishedReply(events=events, state=outcome.state, is_stored=outcome.is_stored))
+
+    return finish
 
 
-async def write(draft: Draft, generate: Generate, errors: list[Exception]) -> EndState:
+def worker_draft(backend: Backend, name: str, options: WriteReplyOptions, on_error: OnError) -> Draft:
+    on_finish = finisher(name, checked(options, WriteReplyOptions))
+    return Draft(backend, EVENTS, DraftOptions(name=name, is_reserved=True, on_finish=on_finish, on_error=on_error))
+
+
+async def write(draft: Draft, model: StartModel, errors: list[Exception]) -> EndState:
     """`errors` are those that the draft has reported."""
 
     async def claim_and_run() -> EndState:
         await draft.claim()
-        return await start(draft, generate)
+        return await start(draft, model)
 
     try:
         state = await start_task(claim_and_run(), draft.backend)
@@ -157,8 +160,12 @@ async def write(draft: Draft, generate: Generate, errors: list[Exception]) -> En
     return state
 
 
-def start(draft: Draft, generate: Generate) -> asyncio.Task[EndState]:
-    return draft.start(None if draft.aborted.is_set() else Model(generate, draft, EventCopier(draft)))
+def start(draft: Draft, model: StartModel) -> asyncio.Task[EndState]:
+    return draft.start(None if draft.aborted.is_set() else model(draft))
+
+
+def start_model(generate: Generate, draft: Draft) -> Model:
+    return Model(generate, draft, EventCopier(draft))
 
 
 def reply_of(name: str, batch: Batch) -> Reply:

@@ -3,25 +3,32 @@
 import asyncio
 import contextlib
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Protocol, TypeVar
 
 from .._connection import Connection, log
+from .._django import own_thread
 from .._tasks import cancel_tasks, start_task, tasks_of
 from .._writers import Writers
 
 T = TypeVar("T")
 
-# An interrupted reply has so long to store its end and to run `on_end`. Weir may be down, and then the writer timeout ends it.
+# An interrupted reply has so long to end. After half of it, `on_finish` no longer waits for Weir, which may be down.
 GRACE_SECONDS = 3
 
 OnError = Callable[[Exception], object]
 
 
 class Running(Protocol):
+    name: str
+    is_unstored: bool
     done: asyncio.Event
 
     def interrupt(self) -> None: ...
+
+    def stop(self) -> None: ...
+
+    async def stop_waiting(self) -> None: ...
 
 
 class Backend:
@@ -58,20 +65,25 @@ class Backend:
             rest = list(self.drafts)
             for draft in rest:
                 draft.interrupt()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(GRACE_SECONDS):
-                    for draft in rest:
-                        await draft.done.wait()
+            await wait_at_most(GRACE_SECONDS / 2, [draft.done.wait() for draft in rest])
+            await wait_at_most(GRACE_SECONDS / 2, [draft.stop_waiting() for draft in rest])
 
     async def cancel(self) -> None:
         await cancel_tasks(self)
         await cancel_tasks(self.resumable)
 
 
+async def wait_at_most(seconds: float, waits: list[Coroutine[object, None, object]]) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await asyncio.gather(*waits)
+
+
 async def call(callback: Callable[[T], object], argument: T) -> None:
     result = callback(argument)
     if inspect.isawaitable(result):
-        await result
+        async with own_thread():
+            await result
 
 
 async def report(error: Exception, on_error: OnError | None) -> None:

@@ -1,7 +1,7 @@
 """Replies of any JSON events, for a client that blocks. Its loop runs those for asyncio, and a thread runs each model."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
@@ -9,16 +9,17 @@ from typing import Any, TypeVar, Unpack
 
 from .._runner import Runner, call_in_thread
 from .._tasks import start_task
-from .._threads import call_soon
-from .api import AsyncReplies, check_generate, worker_draft, write
+from .api import AsyncReplies, begin, check_generate, worker_draft, write
 from .draft import Draft
 from .format import EndState
-from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions
-from .response import Response
+from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions
+from .page_buffer import check_reader
+from .response import RelayedResponse, Response
+from .thread_model import ThreadModel
 
 T = TypeVar("T")
 
-CALLBACKS = ("on_end", "on_error", "on_unstored")
+CALLBACKS = ("on_end", "on_error", "on_finish", "on_unstored")
 
 # The reply whose model the calling thread runs.
 _writing: ContextVar[Draft] = ContextVar("weir_client_writing")
@@ -49,24 +50,29 @@ class Replies:
         """The model runs in a thread of its own, with a copy of the caller's context variables."""
         check_generate(generate)
         runner, replies = self._of_process()
-        events = Feed(self, runner, generate).events_of_new_thread
-        return self._blocking(runner, runner.run(lambda: replies.begin(name, events, **in_threads(options))))
+        start = ThreadModel(runner, generate, self).start_in_thread
+        return self._blocking(runner, runner.run(lambda: begin(replies._backend, name, start, in_threads(options))))
 
     def reserve(self, name: str, **options: Unpack[ReserveReplyOptions]) -> None:
         self._run(lambda replies: replies.reserve(name, **options))
 
-    def write(self, name: str, generate: Callable[[], Iterable[object]]) -> EndState:
+    def fail(self, name: str) -> bool:
+        return self._run(lambda replies: replies.fail(name))
+
+    def write(
+        self, name: str, generate: Callable[[], Iterable[object]], **options: Unpack[WriteReplyOptions]
+    ) -> EndState:
         """The model runs in the calling thread."""
         check_generate(generate)
         runner, replies = self._of_process()
         errors: list[Exception] = []
-        draft = worker_draft(replies._backend, name, errors.append)
-        feed = Feed(self, runner, generate)
+        draft = worker_draft(replies._backend, name, in_threads(options), errors.append)
+        model = ThreadModel(runner, generate, self)
         tasks: list[asyncio.Task[EndState]] = []
 
         async def start() -> None:
-            tasks.append(start_task(write(draft, feed.events, errors)))
-            tasks[0].add_done_callback(lambda _: feed.close())
+            tasks.append(start_task(write(draft, model.start, errors)))
+            tasks[0].add_done_callback(lambda _: model.close())
 
         async def interrupt() -> None:
             draft.interrupt()
@@ -75,7 +81,7 @@ class Replies:
         token = _writing.set(draft)
         try:
             runner.run(start)
-            feed.serve()
+            model.serve()
         except BaseException:
             # After Ctrl-C, or a worker's own signal handler.
             if runner.is_running():
@@ -111,94 +117,17 @@ class Replies:
         return runner.run(lambda: work(replies))
 
     def _blocking(self, runner: Runner, response: Response) -> BlockingResponse:
-        return BlockingResponse(
-            status=response.status, headers=response.headers, body=self._iterate(runner, response.body)
-        )
+        return BlockingResponse(status=response.status, headers=response.headers, body=self._iterate(runner, response))
 
-    def _iterate(self, runner: Runner, body: AsyncGenerator[bytes, None]) -> Generator[bytes, None, None]:
+    def _iterate(self, runner: Runner, response: Response) -> Generator[bytes, None, None]:
         """As a method, it keeps the client running."""
-        yield from runner.iterate(body)
+        runner.check()
+        check_reader()
+        if isinstance(response, RelayedResponse):
+            yield from response.blocking_body(runner.threads.new_latch)
+        else:
+            yield from runner.iterate(response.body)
 
 
 def in_threads(options: Any) -> Any:
     return options | {name: partial(call_in_thread, options[name]) for name in CALLBACKS if options.get(name)}
-
-
-@dataclass(frozen=True)
-class End:
-    """Follows a model's last event."""
-
-    error: Exception | None = None
-
-
-class Feed:
-    """Hands the events of a model that blocks to the client's loop, one at a time, and only when the loop asks for one."""
-
-    def __init__(self, replies: Replies, runner: Runner, generate: Callable[[], Iterable[object]]) -> None:
-        # It keeps the client running.
-        self._replies = replies
-        self._runner = runner
-        self._generate = generate
-        self._items: asyncio.Queue[object] = asyncio.Queue()
-        # True asks for an event, and False says that no more are wanted.
-        self._requests: asyncio.Queue[bool] = asyncio.Queue()
-
-    # The loop's side.
-
-    async def events(self) -> AsyncGenerator[object, None]:
-        try:
-            self._requests.put_nowait(True)
-            while not isinstance(item := await self._items.get(), End):
-                yield item
-                self._requests.put_nowait(True)
-            if item.error:
-                raise item.error
-        finally:
-            self.close()
-
-    def events_of_new_thread(self) -> AsyncGenerator[object, None]:
-        start_task(asyncio.to_thread(self._serve_in_thread))
-        return self.events()
-
-    def close(self) -> None:
-        self._requests.put_nowait(False)
-
-    async def _hand_over(self, event: object) -> bool:
-        self._items.put_nowait(event)
-        return await self._requests.get()
-
-    # The model's side.
-
-    def serve(self) -> None:
-        if not self._runner.run(self._requests.get):
-            return
-        end = End()
-        try:
-            self._copy()
-        except Exception as error:  # noqa: BLE001 (the loop raises it)
-            end = End(error)
-        self._send(end)
-
-    def _serve_in_thread(self) -> None:
-        try:
-            self.serve()
-        except BaseException as error:  # noqa: BLE001 (it would end only this thread, and leave the reply open)
-            self._send(End(RuntimeError(f"the model has raised {error!r}")))
-
-    def _copy(self) -> None:
-        result = self._generate()
-        if isinstance(result, str | bytes | Mapping) or not isinstance(result, Iterable):
-            raise TypeError(f"generate must return an iterable of events, not a {type(result).__name__}")
-        events = iter(result)
-        try:
-            for event in events:
-                if not self._runner.run(partial(self._hand_over, event)):
-                    return
-        finally:
-            # A provider's response is no generator, and may hold a connection.
-            for source in (events, result):
-                if hasattr(source, "close"):
-                    source.close()
-
-    def _send(self, end: End) -> None:
-        call_soon(self._runner.loop, partial(self._items.put_nowait, end))

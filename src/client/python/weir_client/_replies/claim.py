@@ -12,10 +12,11 @@ import httpx
 from .._connection import Connection
 from .._errors import MISSING, RestartError, WeirError
 from .._outbox import Outbox
-from .._streams import BEGINNING, Batch, CreateOptions, delete, put, read
+from .._streams import BEGINNING, AppendOptions, Batch, CreateOptions, append, delete, head, put, read
 from .._tasks import start_task
 from .._writer import AsyncWriter, WriterOptions
 from .backend import Backend
+from .format import Format
 
 TTL_SECONDS = 86_400
 WRITER_TIMEOUT_SECONDS = 20
@@ -73,6 +74,21 @@ async def reserve(backend: Backend, options: ClaimOptions, start_timeout_seconds
     stream = await empty_stream(backend.connection, options.name)
     if not stream or (cause and not stream.closed):
         raise taken_error(options.name) from cause
+
+
+async def fail_unclaimed(connection: Connection, format: Format, name: str) -> bool:
+    """Claims and ends a reply in one append, so that it never ends one that a worker has begun. Returns whether it has."""
+    stream = await head(connection, name)
+    if not stream or stream.closed or stream.writer_timeout_seconds is None:
+        return False
+    options = AppendOptions(incarnation=stream.incarnation, expected_offset="-1", close=True)
+    try:
+        await append(connection, name, [format.claim, *format.endings["failed"]], options)
+    except WeirError as error:
+        if error.type in MISSING | {"offset-mismatch", "stream-closed", "incarnation-mismatch"}:
+            return False
+        raise
+    return True
 
 
 async def claim(

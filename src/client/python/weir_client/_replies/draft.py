@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
+from contextvars import Context, copy_context
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -10,15 +11,25 @@ from .._errors import MISSING, WeirError, closed_error, is_transient
 from .._messages import encode_json, join
 from .._streams import Batch, append
 from .._tasks import start_task
-from .._threads import call_soon
+from .._threads import call_soon, running_loop
 from .._writer import AsyncWriter
-from .backend import Backend, OnError, call, report
+from .backend import GRACE_SECONDS, Backend, OnError, call, report, wait_at_most
 from .claim import ClaimOptions, EarlyEnd, claim, claim_quickly, withdraw
 from .format import EndState, Format, View, batch_of
-from .model import Model
+from .model import RunningModel
 from .relay import Relay
 from .response import Response
+from .stop import until_marked
 from .stored import follow_reply, read_claimed, until_closed
+
+
+@dataclass(frozen=True, kw_only=True)
+class Outcome:
+    """A reply as its writer has it in the end."""
+
+    batch: Batch
+    state: EndState
+    is_stored: bool
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -26,6 +37,8 @@ class DraftOptions(ClaimOptions):
     on_unstored: Callable[[WeirError], object] | None = None
     # Gets all messages of the reply, once it has ended.
     on_end: Callable[[Batch], object] | None = None
+    # Is called once for each reply that has started, whatever Weir does.
+    on_finish: Callable[[Outcome], object] | None = None
     on_error: OnError | None = None
 
 
@@ -35,18 +48,26 @@ class Draft:
     def __init__(self, backend: Backend, format: Format, options: DraftOptions) -> None:
         self.backend = backend
         self.options = options
-        # Set when the reply has ended, and `on_end` has returned.
+        self.name = options.name
+        # Set when the reply has ended, and its callbacks have returned.
         self.done = asyncio.Event()
         self.is_unstored = False
         self._format = format
         self._aborted = asyncio.Event()
-        # The JSON of all messages, if `on_end` needs it.
-        self._kept = [encode_json(format.claim)] if options.on_end else None
+        # The JSON of all messages, if a callback needs it.
+        self._kept = [encode_json(format.claim)] if options.on_end or options.on_finish else []
         # Absent if the reply is not stored, or has ended before its claim.
         self._writer: AsyncWriter | None = None
         self._page: Relay | None = None
         # Why the model was aborted, unless that was a failure of the writer.
         self._early_end: EarlyEnd | None = None
+        # How the model has ended, once it has.
+        self._model_end: EndState | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None
+        # The context of the reply's task, once that has started.
+        self._context: Context | None = None
+        self._on_finish_task: asyncio.Task[None] | None = None
+        self._mark_watch: asyncio.Task[None] | None = None
 
     @property
     def aborted(self) -> asyncio.Event:
@@ -56,12 +77,23 @@ class Draft:
             self._aborted.set()
         return self._aborted
 
+    def is_aborted(self) -> bool:
+        """As `aborted`, for any thread."""
+        return self._aborted.is_set() or bool(self._writer and self._writer._outbox.failure)
+
+    def is_full(self) -> bool:
+        """Whether the model should wait for `ready`."""
+        if self._writer:
+            return not self._writer._outbox.is_ready()
+        return bool(self._page and self._page.is_full())
+
     @property
     def incarnation(self) -> str | None:
         return self._writer.position.incarnation if self._writer else None
 
     async def claim(self) -> None:
         """Raises if the name is taken."""
+        self._loop = asyncio.get_running_loop()
         self.backend.drafts.add(self)
         try:
             await self._claim()
@@ -89,8 +121,8 @@ class Draft:
         """The page that has asked. Open it before the model begins, and `respond` to it after."""
         name = self.options.name
         follow = partial(follow_reply, self.backend.connection, name, self.incarnation) if self._writer else None
-        # A page that leaves stops an unstored reply, which no other request could reach.
-        on_leave = partial(self._end_early, "stopped") if self.is_unstored else None
+        # A page that leaves stops an unstored reply, which it could not resume.
+        on_leave = self.stop if self.is_unstored else None
         page = Relay(view, self.backend, self.options.on_error, follow=follow, work=self.done.wait, on_leave=on_leave)
         if self.options.instant or not self._writer:
             self._page = page
@@ -102,8 +134,9 @@ class Draft:
             page.read_stored()
         return await page.response()
 
-    def start(self, model: Model | None) -> asyncio.Task[EndState]:
+    def start(self, model: RunningModel | None) -> asyncio.Task[EndState]:
         """Ends the reply after its model. The task passes all errors to `on_error`."""
+        self._context = copy_context()
         task = start_task(self._run(model), self.backend)
         task.add_done_callback(self._on_done)
         return task
@@ -119,13 +152,28 @@ class Draft:
     def interrupt(self) -> None:
         self._end_early("interrupted")
 
+    def stop(self) -> None:
+        """The client may be in use on several loops."""
+        if self._loop is None or self._loop is running_loop():
+            self._end_early("stopped")
+        else:
+            call_soon(self._loop, self.stop)
+
+    async def stop_waiting(self) -> None:
+        """Calls `on_finish` without waiting for Weir any longer, and then waits for the end."""
+        await self._call_on_finish(self._model_end or "interrupted", is_stored=False)
+        await self.done.wait()
+
     def abandon(self) -> None:
         """Ends a reply whose task is cancelled. The sender stores the rest, and `disconnect` or the end of the loop waits for that."""
+        self._abort()
+        self._finish()
+
+    def _abort(self) -> None:
         if self._writer:
             self._writer._outbox.begin_abort()
         if self._page:
             self._page.fail(WeirError(f"{self.options.name} is interrupted", "unavailable"))
-        self._finish()
 
     async def _claim(self) -> None:
         on_unstored = self.options.on_unstored
@@ -136,6 +184,7 @@ class Draft:
                 raise
             await call(on_unstored, error)
             self.is_unstored = True
+            self._mark_watch = start_task(self._stop_when_marked())
             return
         if isinstance(claimed, str):
             self._end_early(claimed)
@@ -145,26 +194,58 @@ class Draft:
         for message in self._format.endings.get("interrupted", []):
             claimed._outbox.set_abort_message(message)
 
+    async def _stop_when_marked(self) -> None:
+        await until_marked(self.backend.connection, self.name)
+        self.stop()
+
     def _end_early(self, state: EarlyEnd) -> None:
         if not self.aborted.is_set():
             self._early_end = state
             self._aborted.set()
 
-    async def _run(self, model: Model | None) -> EndState:
+    async def _run(self, model: RunningModel | None) -> EndState:
+        try:
+            return await self._end(model)
+        except asyncio.CancelledError:
+            self._abort()
+            # The loop may end with this task.
+            await wait_at_most(GRACE_SECONDS, [self._call_on_finish(self._model_end or "interrupted", is_stored=False)])
+            raise
+
+    async def _end(self, model: RunningModel | None) -> EndState:
         failure = await model.end() if model else None
         # A writer that has failed refuses the end too.
         state: EndState = "failed" if failure else self._early_end or "complete"
+        # A model that the writer has aborted did not complete.
+        model_end = self._model_end = "interrupted" if state == "complete" and self.is_aborted() else state
         if failure:
             await report(failure, self.options.on_error)
-        is_left_open = state == "interrupted" and state not in self._format.endings
-        last = batch_of(self._format.endings.get(state, []), closed=True, abandoned=is_left_open)
         try:
-            await self._store(last)
+            await self._store(self._last_batch(state))
         except WeirError as error:
-            await self._reporting(self._end_as_stored(error))
+            await self._reporting(self._end_as_stored(error, model_end))
+            await self._call_on_finish(state_after(error), is_stored=False)
             return state_after(error)
-        await self._reporting(self._end_from_memory(last))
+        await self._reporting(self._end_from_memory(state))
         return state
+
+    def _last_batch(self, state: EndState) -> Batch:
+        is_left_open = state == "interrupted" and state not in self._format.endings
+        return batch_of(self._format.endings.get(state, []), closed=True, abandoned=is_left_open)
+
+    def _in_memory(self, state: EndState) -> Batch:
+        last = self._last_batch(state)
+        return replace(last, messages=json.loads(join("json", self._kept)) + last.messages)
+
+    async def _call_on_finish(self, state: EndState, is_stored: bool) -> None:
+        """Only the first call counts. The callback has a task of its own, which a cancelled caller leaves running."""
+        on_finish = self.options.on_finish
+        if not on_finish or self._context is None:
+            return
+        if not self._on_finish_task:
+            outcome = Outcome(batch=self._in_memory(state), state=state, is_stored=is_stored)
+            self._on_finish_task = self._context.run(start_task, self._reporting(call(on_finish, outcome)))
+        await asyncio.wait([self._on_finish_task])
 
     async def _reporting(self, work: Awaitable[None]) -> None:
         try:
@@ -182,26 +263,36 @@ class Draft:
             self._writer.append(message)
         await self._writer.close()
 
-    async def _end_from_memory(self, last: Batch) -> None:
+    async def _end_from_memory(self, state: EndState) -> None:
         if self._page:
-            self._page.show_end(last)
-        if self.options.on_end and self._kept:
-            messages = json.loads(join("json", self._kept))
-            await call(self.options.on_end, replace(last, messages=messages + last.messages))
+            self._page.show_end(self._last_batch(state))
+        await self._call_on_finish(state, is_stored=not self.is_unstored)
+        if self.options.on_end:
+            await call(self.options.on_end, self._in_memory(state))
 
-    async def _end_as_stored(self, error: WeirError) -> None:
+    async def _end_as_stored(self, error: WeirError, model_end: EndState) -> None:
         """After a failure of the writer, only Weir knows what the reply has, and how it has ended."""
+        state, on_end = state_after(error), self.options.on_end
         if self._page and is_transient(error):
             self._page.fail(error)
         elif self._page:
             self._page.read_stored()
-        if state_after(error) == "failed":
+        if state == "failed":
+            # What follows may take as long again as Weir has been down.
+            await self._call_on_finish(model_end if is_transient(error) else state, is_stored=False)
+            # An application with `on_unstored` expects `on_end` to get replies that are not stored.
+            if on_end and self.options.on_unstored and is_transient(error):
+                await self._reporting(call(on_end, self._in_memory(model_end)))
+                on_end = None
             await self._close_as_failed(error)
         # Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
         if error.abandoned:
             await report(error, self.options.on_error)
-        on_end = self.options.on_end
-        if on_end and (batch := await read_claimed(self.backend.connection, self.options.name, self.incarnation or "")):
+        if not on_end and (not self.options.on_finish or self._on_finish_task):
+            return
+        batch = await read_claimed(self.backend.connection, self.name, self.incarnation or "")
+        await self._call_on_finish(state, is_stored=batch is not None and len(batch.messages) == len(self._kept))
+        if on_end and batch:
             await call(on_end, batch)
 
     async def _close_as_failed(self, error: WeirError) -> None:
@@ -228,6 +319,8 @@ class Draft:
 
     def _finish(self) -> None:
         self.backend.drafts.discard(self)
+        if self._mark_watch:
+            self._mark_watch.cancel()
         self.done.set()
 
 

@@ -1,6 +1,7 @@
 """How a reply of any JSON events is stored and sent."""
 
 import asyncio
+import json
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -25,13 +26,18 @@ UNSTORED = "unstored"
 EVENTS = Format(claim={MARK: "begin"}, endings={state: [{MARK: state}] for state in STORED_STATES})
 
 
+def message_of(event: object) -> object:
+    """The message shares nothing with the event, which its model may change."""
+    encoded = encode_json(event)
+    return {MARK: "event", "event": json.loads(encoded)} if QUOTED_MARK in encoded else Json(encoded)
+
+
 class EventCopier:
     def __init__(self, sink: Sink) -> None:
         self._sink = sink
 
     def add(self, event: object) -> None:
-        encoded = encode_json(event)
-        self._sink.append({MARK: "event", "event": event} if QUOTED_MARK in encoded else Json(encoded))
+        self._sink.append(message_of(event))
 
     def release(self) -> None:
         """It holds nothing back."""
@@ -124,6 +130,10 @@ class EventView:
         is_foreign = known == "complete" and self._reader.count < self._seen
         state = "interrupted" if known == "streaming" or is_foreign else known
         return b"id: %b:end\n%b\n" % (self._incarnation, self._end_fields(state))
+
+    def is_empty(self, batch: Batch | None) -> bool:
+        """Whether this last batch and the end have no data. Firefox and Safari would drop the end's id, and ask again."""
+        return not (batch and self.events(batch)) and b"\ndata: " not in self.closing(None)
 
     def _end_fields(self, state: EndState) -> bytes:
         if self._end_event:

@@ -6,6 +6,7 @@ import inspect
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
 from typing import Any, Protocol
 
+from .._django import own_thread
 from .._tasks import start_task
 
 Generate = Callable[[], AsyncIterable[object] | Awaitable[AsyncIterable[object]]]
@@ -37,6 +38,11 @@ class Copier(Protocol):
         """The model has returned."""
 
 
+class RunningModel(Protocol):
+    async def end(self) -> Exception | None:
+        """Waits until the chunks have ended, or the sink has aborted. Returns the model's own error, if it has one."""
+
+
 class Model:
     """One task starts, iterates and closes it, as cancel scopes and context variables must end in the task where they began."""
 
@@ -54,7 +60,6 @@ class Model:
             raise error
 
     async def end(self) -> Exception | None:
-        """Waits until the chunks have ended, or the sink has aborted. Returns the model's own error, if it has one."""
         await self._wait()
         if self._sink.aborted.is_set():
             await self._wind_down()
@@ -86,14 +91,15 @@ class Model:
 
     async def _run(self, generate: Generate) -> Exception | None:
         try:
-            items = await start(generate)
-            self._has_begun.set_result(None)
-            try:
-                await self._copy(items)
-            finally:
-                self._copier.release()
-                if hasattr(items, "aclose"):
-                    await items.aclose()
+            async with own_thread():
+                items = await start(generate)
+                self._has_begun.set_result(None)
+                try:
+                    await self._copy(items)
+                finally:
+                    self._copier.release()
+                    if hasattr(items, "aclose"):
+                        await items.aclose()
         except Exception as error:  # noqa: BLE001 (`end` returns it)
             return error
         return None

@@ -14,6 +14,17 @@ class Reply:
     state: ReplyState
 
 
+@dataclass(frozen=True, kw_only=True)
+class FinishedReply:
+    """A reply as its writer has it in the end."""
+
+    events: list[Any]
+    """All that the model has yielded. A page may have shown any of it."""
+    state: EndState
+    is_stored: bool
+    """Whether Weir has confirmed all of these events, and the reply's end."""
+
+
 class ReplyLifetime(TypedDict, total=False):
     ttl_seconds: int
     """The stream is deleted after this long without a reader. A day by default."""
@@ -33,11 +44,16 @@ class PageEventOptions(TypedDict, total=False):
     """Gets the errors that occur after the response has begun, such as the model's. By default they are logged."""
 
 
-class BeginReplyOptions(ReplyLifetime, PageEventOptions, total=False):
+class WriteReplyOptions(TypedDict, total=False):
+    on_finish: Callable[[FinishedReply], object] | None
+    """Is called exactly once when the reply has ended, also during an outage and at shutdown. Save the reply here."""
+
+
+class BeginReplyOptions(ReplyLifetime, PageEventOptions, WriteReplyOptions, total=False):
     instant: bool
     """By default, the page gets each event at once, before it is stored. With `False`, it gets only what is stored."""
     on_end: Callable[[Reply], object] | None
-    """Gets the reply as it was stored, once it has ended."""
+    """Gets the reply as it was stored, once it has ended. An outage skips it, unless there is an `on_unstored`."""
     on_unstored: Callable[[WeirError], object] | None
     """
     Lets the reply go on without a stream if Weir is silent for a second instead of beginning it, and is called before that. Such a

@@ -5,6 +5,7 @@ import json
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from .._messages import to_json
@@ -12,13 +13,12 @@ from .._streams import Batch
 from .._tasks import start_task
 from .backend import OnError, report
 from .format import View, batch_of
-from .response import Response
+from .page_buffer import PageBuffer
+from .response import RelayedResponse, Response
 
 # Proxies close a silent response, and a blocking web server notices only by a write that its page has left.
 COMMENT = b":\n\n"
 COMMENT_SECONDS = 5
-# While a page is this far behind, nothing more is kept for it.
-BUFFER_BYTES = 1024 * 1024
 # A page whose buffer stays full for so long is disconnected. A framework may also leave a body without closing it.
 STALL_SECONDS = 60
 
@@ -51,28 +51,24 @@ class Relay:
         self._given = 0
         self._work = work
         self._on_leave = on_leave
-        self._buffer = bytearray()
-        self._has_bytes = asyncio.Event()
-        self._has_room = asyncio.Event()
+        self._buffer = PageBuffer()
         # Final messages, which the page gets only once they are stored, or others follow.
         self._held: list[Any] = []
         self._takes_messages = True
-        self._has_ended = False
-        self._is_stalled = False
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
 
     async def response(self) -> Response:
-        body = self._body()
-        # Only a generator that has begun cleans up when it is closed or dropped.
-        await anext(body)
+        self._plan_comment()
+        opening = self._view.opening
+        body = await self._buffer.body(opening, self._leave)
         # Middleware that compresses would hold the events back.
-        return Response(
-            status=200, headers={**self._view.headers, "cache-control": "no-cache, no-transform"}, body=body
-        )
+        headers = {**self._view.headers, "cache-control": "no-cache, no-transform"}
+        blocking_body = partial(self._buffer.blocking_body, opening)
+        return RelayedResponse(status=200, headers=headers, body=body, blocking_body=blocking_body)
 
     def is_full(self) -> bool:
-        return len(self._buffer) >= BUFFER_BYTES and not self._has_ended
+        return self._buffer.is_full()
 
     def show(self, message: object) -> None:
         """Sends a message that may not be stored yet. A page that is too far behind continues from Weir instead."""
@@ -87,13 +83,13 @@ class Relay:
             messages = [*self._held, message]
             self._held.clear()
             self._given += len(messages)
-            self._send(self._view.events(batch_of(messages)))
+            self._buffer.add(self._view.events(batch_of(messages)))
 
     def show_end(self, last: Batch) -> None:
         """Sends the last batch, once the whole reply is stored."""
 
         async def send() -> None:
-            self._send(self._view.events(replace(last, messages=self._held + last.messages)))
+            self._buffer.add(self._view.events(replace(last, messages=self._held + last.messages)))
 
         self._finish(send)
 
@@ -108,44 +104,20 @@ class Relay:
 
     async def ready(self) -> None:
         """Returns when the page can take more, or is gone."""
+        if not self.is_full():
+            return
         try:
-            while self.is_full():
-                self._has_room.clear()
-                async with asyncio.timeout(STALL_SECONDS):
-                    await self._has_room.wait()
+            async with asyncio.timeout(STALL_SECONDS):
+                await self._buffer.until_room()
         except TimeoutError:
-            self._is_stalled = True
-            self._leave()
-
-    async def _body(self) -> AsyncGenerator[bytes, None]:
-        try:
-            self._plan_comment()
-            yield b""
-            yield self._view.opening
-            while self._buffer or not self._has_ended:
-                if self._buffer:
-                    yield self._take()
-                else:
-                    self._has_bytes.clear()
-                    await self._has_bytes.wait()
-            if self._is_stalled:
-                raise TimeoutError("the page has stopped reading its reply")
-        finally:
-            self._leave()
-
-    def _take(self) -> bytes:
-        piece = bytes(self._buffer)
-        self._buffer.clear()
-        self._has_room.set()
-        return piece
+            self._leave(TimeoutError("the page has stopped reading its reply"))
 
     def _plan_comment(self) -> None:
-        if not self._has_ended:
+        if not self._buffer.has_ended:
             self._timer = asyncio.get_running_loop().call_later(COMMENT_SECONDS, self._comment)
 
     def _comment(self) -> None:
-        if not self._buffer:
-            self._send(COMMENT)
+        self._buffer.add_if_empty(COMMENT)
         self._plan_comment()
 
     def _finish(self, send_rest: Callable[[], Awaitable[None]]) -> None:
@@ -178,23 +150,18 @@ class Relay:
                 ends_reply = bool(messages) and self._view.is_final(messages[-1])
                 fresh = messages[min(known, len(messages) - ends_reply) :]
                 known = max(known - len(messages), 0)
-                self._send(self._view.events(replace(batch, messages=fresh)))
+                self._buffer.add(self._view.events(replace(batch, messages=fresh)))
                 if self._view.has_ended():
                     return
                 await self.ready()
 
-    def _send(self, events: bytes) -> None:
-        if events and not self._has_ended:
-            self._buffer += events
-            self._has_bytes.set()
-
     def _close(self, error: BaseException | None) -> None:
-        if not self._has_ended:
-            self._send(self._view.closing(error))
+        if not self._buffer.has_ended:
+            self._buffer.add(self._view.closing(error))
             self._end()
 
-    def _leave(self) -> None:
-        self._buffer.clear()
+    def _leave(self, error: Exception | None = None) -> None:
+        self._buffer.discard(error)
         self._end()
         if self._task:
             self._task.cancel()
@@ -202,9 +169,7 @@ class Relay:
             self._on_leave()
 
     def _end(self) -> None:
-        self._has_ended = True
+        self._buffer.end()
         self._takes_messages = False
-        self._has_bytes.set()
-        self._has_room.set()
         if self._timer:
             self._timer.cancel()

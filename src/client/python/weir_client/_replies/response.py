@@ -1,7 +1,9 @@
 """Responses that any framework can send."""
 
-from collections.abc import AsyncGenerator
-from dataclasses import dataclass
+from collections.abc import AsyncGenerator, Callable, Generator
+from dataclasses import dataclass, field
+
+from .._threads import Latch
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -11,6 +13,12 @@ class Response:
     status: int
     headers: dict[str, str]
     body: AsyncGenerator[bytes, None]
+
+
+@dataclass(frozen=True, kw_only=True)
+class RelayedResponse(Response):
+    blocking_body: Callable[[Callable[[], Latch]], Generator[bytes, None, None]] = field(repr=False)
+    """A thread may read this in place of `body`. The page counts as gone once nothing refers to `body`."""
 
 
 def no_content() -> Response:

@@ -1,20 +1,41 @@
 """Stops a reply, even one whose stream does not exist yet."""
 
+import asyncio
+import contextlib
 import math
 
 from .._connection import Connection
 from .._errors import MISSING, WeirError, is_transient
-from .._streams import append, incarnation_of, put
+from .._streams import append, head, incarnation_of, put
+from .backend import Backend
 from .stored import STOP_MARK_TYPE
 
+MARK_POLL_SECONDS = 1
 MIN_MARK_SECONDS = 300
 MAX_MARK_SECONDS = 86_400
 
 
-async def stop(connection: Connection, name: str, leaves_mark: bool) -> None:
+async def stop(backend: Backend, name: str, leaves_mark: bool) -> None:
+    own = [draft for draft in backend.drafts.copy() if draft.name == name]
+    # A model in this process must not start another tool while Weir is being told.
+    for draft in own:
+        draft.stop()
+    if any(draft.is_unstored for draft in own):
+        return
+    connection = backend.connection
     existed = await close_if_exists(connection, name)
     if not existed and leaves_mark:
         await leave_stop_mark(connection, name)
+
+
+async def until_marked(connection: Connection, name: str) -> None:
+    """Returns when another process has stopped a reply that has no stream, which it does by leaving a mark."""
+    while True:
+        await asyncio.sleep(MARK_POLL_SECONDS)
+        with contextlib.suppress(WeirError):
+            stream = await head(connection, name)
+            if stream and stream.closed and not stream.abandoned:
+                return
 
 
 async def leave_stop_mark(connection: Connection, name: str) -> None:

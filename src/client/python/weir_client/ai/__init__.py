@@ -9,11 +9,12 @@ from ._chunks import INTERRUPTED
 from ._fields import Chunk, Message
 from ._handlers import drain, respond, resume, stop
 from ._options import ReplyMode, RespondOptions, ResumeOptions
-from ._reply import Reply, read_reply
+from ._reply import FinishedReply, Reply, read_reply
 
 __all__ = [
     "INTERRUPTED",
     "Chunk",
+    "FinishedReply",
     "Message",
     "Reply",
     "ReplyMode",

@@ -11,7 +11,7 @@ from .._links import can_sign, sign_link
 from .._messages import JSON_TYPE, encode_json
 from .._replies import stop as stops
 from .._replies.backend import call, report
-from .._replies.draft import Draft, DraftOptions, detached
+from .._replies.draft import Draft, DraftOptions, Outcome, detached
 from .._replies.format import Format
 from .._replies.model import Model
 from .._replies.relay import Relay
@@ -25,7 +25,7 @@ from ._fields import Message
 from ._framer import Framer
 from ._options import ReplyMode, RespondOptions, ResumeOptions, check_mode, continued
 from ._rebuild import chunks_for_version_6, chunks_of
-from ._reply import check_client, reply_of
+from ._reply import FinishedReply, check_client, reply_of
 from ._view import ChunkView
 
 REBUILDS = {6: chunks_for_version_6, 7: chunks_of}
@@ -58,7 +58,7 @@ async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Respons
 
 
 def draft_options(options: RespondOptions) -> DraftOptions:
-    name, on_end = options["name"], options.get("on_end")
+    name, on_end, on_finish = options["name"], options.get("on_end"), options.get("on_finish")
     return DraftOptions(
         name=name,
         ttl_seconds=options.get("ttl_seconds"),
@@ -66,8 +66,14 @@ def draft_options(options: RespondOptions) -> DraftOptions:
         instant=options.get("instant", False),
         on_unstored=options.get("on_unstored"),
         on_end=(lambda batch: on_end(reply_of(name, batch))) if on_end else None,
+        on_finish=(lambda outcome: on_finish(finished_reply_of(name, outcome))) if on_finish else None,
         on_error=options.get("on_error"),
     )
+
+
+def finished_reply_of(name: str, outcome: Outcome) -> FinishedReply:
+    reply = reply_of(name, outcome.batch)
+    return FinishedReply(message=reply.message, state=reply.state, is_stored=outcome.is_stored)
 
 
 async def begin(weir: AsyncWeir, draft: Draft, continues: Message | None, options: RespondOptions) -> Response:
@@ -86,7 +92,8 @@ async def begin(weir: AsyncWeir, draft: Draft, continues: Message | None, option
 async def start_model(draft: Draft, continues: Message | None, options: RespondOptions) -> Model:
     decoder = Decoder(lambda error: start_task(report(error, options.get("on_error")), draft.backend))
     continued_id = continues["id"] if continues else None
-    model = Model(options["generate"], draft, Framer(decoder, draft.append, continued_id, "on_end" in options))
+    is_saved = "on_end" in options or "on_finish" in options
+    model = Model(options["generate"], draft, Framer(decoder, draft.append, continued_id, is_saved))
     await model.begin()
     return model
 
@@ -139,7 +146,7 @@ async def stop(weir: AsyncWeir, name: str | None, *, mode: ReplyMode | None = No
         warn_once('stop needs mode="relay" too; otherwise it cannot stop a reply that has not begun')
     if name:
         # A `WeirChatTransport` repeats a stop that may have come before the reply. A stock page does not.
-        await stops.stop(weir._connection, name, leaves_mark=mode == "relay")
+        await stops.stop(weir._backend, name, leaves_mark=mode == "relay")
     return no_content()
 
 

@@ -7,7 +7,7 @@ from .._errors import WeirError
 from .._messages import to_plain
 from .._replies.model import Generate
 from ._fields import Message, message_without_nulls, snapshot
-from ._reply import Reply
+from ._reply import FinishedReply, Reply
 
 ReplyMode = Literal["direct", "relay"]
 
@@ -36,6 +36,8 @@ class RespondOptions(ReplyOptions, total=False):
     """The conversation so far, as dicts or Pydantic models. If its last message is the assistant's, the reply continues that."""
     instant: bool
     """In relay mode, gives this request's page each chunk at once, before it is stored. By default, it gets only what is stored."""
+    on_finish: Callable[[FinishedReply], object] | None
+    """Is called exactly once with all that the model has made, also during an outage and at shutdown."""
     on_unstored: Callable[[WeirError], object] | None
     """
     Lets the reply go straight to the page if Weir is silent for a second instead of beginning it, and is called before that.

@@ -17,6 +17,12 @@ class Reply:
     state: ReplyState
 
 
+@dataclass(frozen=True, kw_only=True)
+class FinishedReply(Reply):
+    is_stored: bool
+    """Whether Weir has confirmed all of it."""
+
+
 async def read_reply(weir: AsyncWeir, name: str) -> Reply | None:
     """A reply as far as it is stored, or `None` if it has expired or never began. Raises if it is trimmed."""
     check_client(weir)
