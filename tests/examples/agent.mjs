@@ -2,7 +2,6 @@
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { symlinkSync } from "node:fs"
-import { createRequire } from "node:module"
 import { join } from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import { before, test } from "node:test"
@@ -11,7 +10,6 @@ import { eventually } from "../kit/node/waiting.mjs"
 import { recordConnections, startProxy, startPuppet } from "./agent_peers.mjs"
 import { args, ask, basePort, blocks, click, home, newPage, openTab, run, start, texts, until } from "./reader.mjs"
 
-const { HttpAgent } = createRequire(join(args["ag-ui"], "package.json"))("@ag-ui/client")
 const [, startNodes, createToken, , , killNode] = blocks("getting-started.md", "sh")
 const [, exports, runWorker, runWeb] = blocks("agents.md", "sh")
 const WEB_PORTS = [basePort + 23, basePort + 24]
@@ -32,8 +30,6 @@ let cluster, model, proxy, webs, worker
 /** The page of the main session, and its ended turns, each as a question, a reply and a state. */
 let page
 const ended = []
-/** The requests that a page has sent after it gave up. */
-const lateRequests = []
 /** A second tab. It later has a session of its own. */
 let other
 
@@ -218,33 +214,22 @@ test("killed nodes", async () => {
 
 test("a deploy replaces the web processes and the worker during a reply", async () => {
   const call = await begin("outlive the deploy")
-  const impatient = await newPage()
-  await impatient.goto(page.url())
-  await advance(call, [page, impatient])
   const seen = call.text
 
   // They start first, so that a busy machine cannot use up the time limits of the page and the old worker.
   const [newWorker] = await Promise.all([startWorker(), startWeb(NEW_WEB_PORT)])
-  const refusals = [page, impatient].map((each) => each.waitForResponse((response) => response.status() === 502))
+  const refusal = page.waitForResponse((response) => response.status() === 502)
   for (const web of webs) web.signal("SIGTERM")
-  await Promise.all(refusals)
+  await refusal
   call.say()
-
-  // Only this page's clock moves.
-  await impatient.clock.setFixedTime(Date.now() + 61_000)
-  await shows(impatient, [...ended, [call.question, seen, "disconnected"]])
-  await alerts(impatient, "Reload the page")
-  impatient.on("request", (request) => lateRequests.push(request.url()))
+  await shows(page, [...ended, [call.question, seen, "reconnecting"]])
 
   proxy.ports = [NEW_WEB_PORT]
   await advance(call)
 
-  // The new EventSource reconnects by itself, with a header that is newer than the id in its URL.
   proxy.cut()
   await advance(call)
-  const { url, lastEventId } = proxy.log.at(-1)
-  assert.match(url, /after=.+/)
-  assert.ok(lastEventId)
+  assert.ok(proxy.log.at(-1).lastEventId)
 
   worker.signal("SIGTERM")
   await worker.prints(/Shutting down gracefully/)
@@ -277,7 +262,7 @@ test("the worker is killed during a tool call, and further jobs wait", async () 
 })
 
 for (const [language, port] of Object.entries(VARIANT_PORTS)) {
-  test(`${language} answers straight from the request, and a page with fetch resumes and stops`, async () => {
+  test(`${language} answers straight from the request, and its page resumes and stops`, async () => {
     const CODE = `import { serve } from "@hono/node-server"
       import { app } from "./agent/variants/routes.ts"
       serve({ fetch: app.fetch, hostname: "127.0.0.1", port: ${port} }, () => console.log("Running on"))`
@@ -285,14 +270,14 @@ for (const [language, port] of Object.entries(VARIANT_PORTS)) {
     await startProgram(command, /Running on/, { ...model.variables, CODE, NODE_EXTRA_CA_CERTS: "certs/ca.crt" })
     const own = await startProxy(home, [port])
     const tab = await page.context().newPage()
-    await tab.goto(`${own.origin}/agent/variants/ask.js`)
+    await tab.goto(`${own.origin}/agent/static/page.js`)
+    await tab.addScriptTag({ path: join(home, "node_modules/weir-client/dist/weir-page.js") })
 
     async function post(question) {
       const url = `${own.origin}/replies/${randomUUID()}`
-      await tab.evaluate(async ([url, question]) => {
-        const { ask } = await import("/agent/variants/ask.js")
+      await tab.evaluate(([url, question]) => {
         const reply = (window.reply = { text: "" })
-        ask(url, question, (event) => (reply.text += event.text)).then((state) => (reply.state = state))
+        window.WeirPage.ask(url, { body: { question }, onEvent: (event) => (reply.text += event.text) }).ended.then((state) => (reply.state = state))
       }, [url, `${language}: ${question}`])
       return { url, call: await callFor(`${language}: ${question}`) }
     }
@@ -318,41 +303,6 @@ for (const [language, port] of Object.entries(VARIANT_PORTS)) {
     await has({ text: failed.call.text, state: "failed" })
   })
 }
-
-test("AG-UI's stock client gets a run again after a reload, and learns how a run has ended", async () => {
-  const origin = `http://127.0.0.1:${VARIANT_PORTS.Python}`
-  function runAgent(content, runId) {
-    const agent = new HttpAgent({ url: `${origin}/ag-ui`, initialMessages: [{ id: "1", role: "user", content }] })
-    const types = []
-    const onEvent = ({ event }) => void types.push(event.code ?? event.type)
-    const has = (text) => eventually(() => assert.deepEqual(agent.messages.map((message) => message.content), [content, text]))
-    return { agent, has, types: agent.runAgent({ runId }, { onEvent }).then(() => types) }
-  }
-
-  const runId = randomUUID()
-  const first = runAgent("AG-UI: reload", runId)
-  const call = await callFor("AG-UI: reload")
-  await first.has(call.say())
-  first.agent.abortRun()
-  await first.types
-  const second = runAgent("AG-UI: reload", runId)
-  await second.has(call.say())
-  call.finish()
-  const text = ["TEXT_MESSAGE_START", "TEXT_MESSAGE_CONTENT", "TEXT_MESSAGE_CONTENT", "TEXT_MESSAGE_END"]
-  assert.deepEqual(await second.types, ["RUN_STARTED", ...text, "RUN_FINISHED"])
-  assert.equal(model.calls.at(-1), call)
-
-  for (const state of ["complete", "stopped", "failed"]) {
-    const runId = randomUUID()
-    const { has, types } = runAgent(`AG-UI: ${state}`, runId)
-    const call = await callFor(`AG-UI: ${state}`)
-    await has(call.say())
-    if (state === "complete") call.finish()
-    if (state === "stopped") await fetch(`${origin}/replies/${runId}`, { method: "DELETE" })
-    if (state === "failed") call.fail()
-    assert.equal((await types).at(-1), state === "complete" ? "RUN_FINISHED" : state)
-  }
-})
 
 test("the killed worker's reply is interrupted, and only the waiting job starts an agent, once", async () => {
   await ends(["outlive the worker", `0 ${shownCall(600)}`, "interrupted"])
@@ -398,7 +348,6 @@ test("all web processes have served, no page reconnects after an end, and Python
   const reads = proxy.log.filter(({ method, url }) => method === "GET" && url.includes("/reply"))
   assert.deepEqual(new Set(reads.filter(({ status }) => status === 200).map(({ port }) => port)), new Set([...WEB_PORTS, NEW_WEB_PORT]))
   assert.deepEqual(reads.filter(({ status }) => status === 204), [])
-  assert.deepEqual(lateRequests, [])
   const others = contacted()
   assert.ok(others.delete(`127.0.0.1:${model.port}`))
   for (const node of [0, 10, 20]) others.delete(`127.0.0.1:${basePort + node}`)

@@ -9,6 +9,7 @@ use weir_test_kit::process::{command, require};
 use weir_test_kit::program::run;
 
 const EXAMPLES: &str = "../src/docs/examples";
+const RECIPES: &str = "../src/docs/examples/recipes";
 
 fn node_test(script: &str) {
     node_test_with(script, &[], &[]);
@@ -70,8 +71,26 @@ fn nextjs_and_fastapi_relay_replies_through_faults() {
 
 #[test]
 fn agent_behind_queue_serves_session_through_faults() {
-    let ag_ui = packages::npm("examples/ag_ui");
     let (_, python) = packages::python(EXAMPLES);
     let agent = packages::python_site(&python, &format!("{EXAMPLES}/agent"));
-    node_test_with("agent.mjs", &[format!("--ag-ui={}", ag_ui.display())], &[agent]);
+    node_test_with("agent.mjs", &[], &[agent]);
+}
+
+#[test]
+fn recipes_serve_replies_through_a_deploy() {
+    require(&["redis-server"]);
+    let ag_ui = packages::npm("examples/ag_ui");
+    let (_, python) = packages::python(EXAMPLES);
+    let site = packages::python_site(&python, RECIPES);
+    let options = [recipes_option(), format!("--ag-ui={}", ag_ui.display())];
+    node_test_with("recipes.mjs", &options, &[site]);
+}
+
+#[test]
+fn page_shows_each_word_once_through_lost_connections() {
+    node_test_with("page.mjs", &[recipes_option()], &[]);
+}
+
+fn recipes_option() -> String {
+    format!("--recipes={}", packages::npm(RECIPES).display())
 }

@@ -9,13 +9,13 @@ import { freeBasePort } from "../kit/node/ports.mjs"
 import { killAll, Process, recentOutput, scratch } from "../kit/node/process.mjs"
 import { TIMEOUT_MS, until as waitUntil } from "../kit/node/waiting.mjs"
 
-const names = ["weir", "packages", "clients", "python", "python-path", "nextjs", "ag-ui", "chromium", "base-port"]
+const names = ["weir", "packages", "clients", "python", "python-path", "nextjs", "recipes", "ag-ui", "browser", "chromium", "base-port"]
 export const args = parseArgs({ options: Object.fromEntries(names.map((name) => [name, { type: "string" }])) }).values
 
 export const docs = new URL("../../src/docs/", import.meta.url)
 const root = scratch("weir-examples-")
 export const home = join(root, "weir-chat")
-const ignored = ["node_modules", ".venv", "weir-data", "certs", ".next", "chats.db", "sessions.db", "queue.db", "queue.db-shm", "queue.db-wal"]
+const ignored = ["node_modules", ".venv", "weir-data", "certs", ".next", "answers.db", "chats.db", "sessions.db", "queue.db", "queue.db-shm", "queue.db-wal"]
 cpSync(new URL("examples", docs), home, { recursive: true, filter: (path) => !ignored.includes(basename(path)) })
 symlinkSync(join(args.packages, "node_modules"), join(home, "node_modules"))
 mkdirSync(join(root, "bin"))

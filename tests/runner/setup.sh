@@ -78,21 +78,25 @@ enter_private_apt() {
     "${apt[@]}" update
 }
 
-# Unpacks HAProxy and the libraries that the system lacks for it. Installing the package would start a service.
-unpack_haproxy() (
-    prefix=$target/tools/haproxy
+# unpack_server PROGRAM DIRECTORY PACKAGE...: unpacks packages, and the libraries that the system lacks for them. Installing them
+# would start a service.
+unpack_server() (
+    prefix=$target/tools/$1
     enter_private_apt && mkdir -p "$prefix" "$runtimes" || exit
-    mapfile -t needed < <("${apt[@]}" install --simulate --no-install-recommends haproxy | awk '/^Inst lib/ { print $2 }')
-    "${apt[@]}" download haproxy "${needed[@]}" || exit
+    mapfile -t needed < <("${apt[@]}" install --simulate --no-install-recommends "${@:3}" | awk '/^Inst lib/ { print $2 }')
+    "${apt[@]}" download "${@:3}" "${needed[@]}" || exit
     for package in *.deb; do
         dpkg-deb --fsys-tarfile "$package" | tar -C "$prefix" --no-same-owner -x || exit
     done
     printf '#!/bin/bash\nLD_LIBRARY_PATH=%q exec %q "$@"\n' \
-        "$prefix/usr/lib/$machine-linux-gnu:$prefix/lib/$machine-linux-gnu" "$prefix/usr/sbin/haproxy" >"$runtimes/haproxy"
-    chmod +x "$runtimes/haproxy"
+        "$prefix/usr/lib/$machine-linux-gnu:$prefix/lib/$machine-linux-gnu" "$prefix/$2/$1" >"$runtimes/$1"
+    chmod +x "$runtimes/$1"
 )
 
-has_haproxy() { haproxy -v &>/dev/null; }
+# Each with its directory and its packages.
+servers=("haproxy usr/sbin haproxy" "redis-server usr/bin redis-server redis-tools")
+
+has_server() { "$1" -v &>/dev/null; }
 
 # unpack_from_apt PROGRAM PACKAGES PREFIX: takes a program out of the first of the comma-separated packages that has it.
 # This needs no root, and starts no service, as installing the package might.
@@ -158,7 +162,9 @@ set_up_tests() {
         read -ra words <<<"$tool"
         is_installed "${words[@]}" || missing+=("${words[0]}-${words[2]}")
     done
-    has_haproxy || missing+=(haproxy)
+    for tool in "${servers[@]%% *}"; do
+        has_server "$tool" || missing+=("$tool")
+    done
     read -ra packages <<<"$(missing_system_packages)"
 
     echo "== to be installed"
@@ -176,7 +182,11 @@ set_up_tests() {
         read -ra words <<<"$tool"
         install_runtime "${words[@]}" || echo "warning: cannot install ${words[0]}; tests that need it will fail" >&2
     done
-    has_haproxy || unpack_haproxy || echo "warning: cannot install haproxy; tests that need it will fail" >&2
+    for tool in "${servers[@]}"; do
+        read -ra words <<<"$tool"
+        has_server "${words[0]}" || unpack_server "${words[@]}" ||
+            echo "warning: cannot install ${words[0]}; tests that need it will fail" >&2
+    done
     has cc || fail "the build needs a C compiler"
     check_python
 }

@@ -37,7 +37,7 @@ def ask(session: str) -> ResponseReturnValue:
 
 @app.get("/sessions/<id:session>/turns/<id:turn>/reply")
 def resume(session: str, turn: str) -> ResponseReturnValue:
-    last_event_id = request.headers.get("Last-Event-ID") or request.args.get("after")
+    last_event_id = request.headers.get("Last-Event-ID")
     response = weir.replies.resume(reply_name(session, turn), last_event_id=last_event_id)
     return Response(response.body, response.status, response.headers)
 
@@ -61,6 +61,11 @@ def page(session: str) -> ResponseReturnValue:
 @app.get("/style.css")
 def style() -> ResponseReturnValue:
     return send_file("../style.css")
+
+
+@app.get("/weir-page.js")
+def page_client() -> ResponseReturnValue:
+    return send_file("../node_modules/weir-client/dist/weir-page.js")
 
 
 @app.get("/")

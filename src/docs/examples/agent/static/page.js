@@ -1,5 +1,4 @@
-import { follow } from "./follow.js"
-
+/* global WeirPage */
 const turnsUrl = `${location.pathname}/turns`
 const log = document.querySelector("[role=log]")
 const notice = document.querySelector("[role=alert]")
@@ -24,15 +23,14 @@ async function show(turn) {
   state.value = turn.state ?? "waiting"
   if (turn.state) return
 
-  const url = `${turnsUrl}/${turn.id}/reply`
-  stop.onclick = () => send(url, { method: "DELETE" }, "The reply could not be stopped.")
-  stop.hidden = false
-  state.value = await follow(url, (event) => {
-    state.value = "streaming"
-    reply.append(textOf(event))
+  const followed = WeirPage.follow(`${turnsUrl}/${turn.id}/reply`, {
+    onEvent: (event) => reply.append(textOf(event)),
+    onState: (next) => (state.value = next),
   })
+  stop.onclick = () => followed.stop().catch(() => (notice.textContent = "The reply could not be stopped."))
+  stop.hidden = false
+  await followed.ended.catch(() => (notice.textContent = "The reply could not be loaded. Reload the page."))
   stop.hidden = true
-  if (state.value === "disconnected") notice.textContent = "The connection is lost. Reload the page."
 }
 
 /** Returns the response, or else shows `failure`. */

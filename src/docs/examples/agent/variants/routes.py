@@ -1,15 +1,13 @@
-"""Answers straight from the request, with the OpenAI SDK and with AG-UI. It keeps no sessions, and needs MODEL_URL and MODEL."""
+"""Answers straight from the request, with the OpenAI SDK. It keeps no sessions, and needs MODEL_URL and MODEL."""
 
 import os
 import ssl
 from collections.abc import Iterator
-from functools import partial
-from uuid import UUID, uuid4
+from uuid import UUID
 
-from ag_ui.core import BaseEvent, RunAgentInput, RunFinishedEvent, RunStartedEvent, TextMessageChunkEvent
 from flask import Flask, Response, request
 from openai import OpenAI
-from weir_client import Weir, WeirError
+from weir_client import Weir
 
 weir = Weir(
     os.environ.get("NODE_URLS", "http://127.0.0.1:4437").split(","),
@@ -38,7 +36,7 @@ def ask(reply: UUID) -> Response:
 
 @app.get("/replies/<uuid:reply>")
 def resume(reply: UUID) -> Response:
-    last_event_id = request.headers.get("Last-Event-ID") or request.args.get("after")
+    last_event_id = request.headers.get("Last-Event-ID")
     response = weir.replies.resume(f"replies/{reply}", last_event_id=last_event_id)
     return Response(response.body, response.status, response.headers)
 
@@ -47,31 +45,3 @@ def resume(reply: UUID) -> Response:
 def stop(reply: UUID) -> Response:
     weir.replies.stop(f"replies/{reply}")
     return Response(status=204)
-
-
-def run_agent(run: RunAgentInput) -> Iterator[BaseEvent]:
-    """Stands for an agent that yields AG-UI's events."""
-    message_id = str(uuid4())
-    yield RunStartedEvent(thread_id=run.thread_id, run_id=run.run_id)
-    for event in run_model(str(run.messages[-1].content)):
-        yield TextMessageChunkEvent(message_id=message_id, delta=event["text"])
-
-
-def last_event(run: RunAgentInput, state: str) -> object:
-    if state == "complete":
-        return RunFinishedEvent(thread_id=run.thread_id, run_id=run.run_id)
-    return {"type": "RUN_ERROR", "code": state, "message": f"The reply has ended as {state}."}
-
-
-@app.post("/ag-ui")
-def ag_ui() -> Response:
-    run = RunAgentInput.model_validate(request.json)
-    name = f"replies/{UUID(run.run_id)}"
-    end_event = partial(last_event, run)
-    try:
-        response = weir.replies.begin(name, lambda: run_agent(run), end_event=end_event)
-    except WeirError as error:
-        if error.type != "stream-exists":
-            raise
-        response = weir.replies.resume(name, end_event=end_event)
-    return Response(response.body, response.status, response.headers)

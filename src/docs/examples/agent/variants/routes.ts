@@ -23,7 +23,7 @@ app.post(path, async (c) => {
 })
 
 app.get(path, (c) => {
-  const lastEventId = c.req.header("Last-Event-ID") ?? c.req.query("after")
+  const lastEventId = c.req.header("Last-Event-ID")
   return weir.replies.resume(`replies/${c.req.param("reply")}`, { lastEventId })
 })
 

@@ -1,0 +1,59 @@
+"""Turns the response of `weir.replies` into a run of AG-UI, which must have exactly one last event."""
+
+import json
+from collections.abc import AsyncIterator
+from typing import Any
+
+from ag_ui.core import RunAgentInput
+
+Event = dict[str, Any]
+
+# For each event that begins something: the event that ends it, and the field that both have.
+ENDS = {
+    "TEXT_MESSAGE_START": ("TEXT_MESSAGE_END", "messageId"),
+    "REASONING_START": ("REASONING_END", "messageId"),
+    "REASONING_MESSAGE_START": ("REASONING_MESSAGE_END", "messageId"),
+    "TOOL_CALL_START": ("TOOL_CALL_END", "toolCallId"),
+    "STEP_STARTED": ("STEP_FINISHED", "stepName"),
+}
+
+
+class Run:
+    def __init__(self, run: RunAgentInput) -> None:
+        self._ids = {"threadId": run.thread_id, "runId": run.run_id}
+        # What must be sent before the run may finish, the most urgent last.
+        self._owed: list[Event] = [{"type": "RUN_STARTED", **self._ids}]
+        self._last: Event | None = None
+
+    def add(self, event: Event) -> list[Event]:
+        """Holds the agent's own last event back, so that the page gets it only when the whole reply is stored."""
+        if event["type"] in ("RUN_FINISHED", "RUN_ERROR"):
+            self._last = self._last or event
+            return []
+        self._owed = [owed for owed in self._owed if not owed.items() <= event.items()]
+        if event["type"] in ENDS:
+            end, field = ENDS[event["type"]]
+            self._owed.append({"type": end, field: event[field]})
+        return [event]
+
+    def end(self, state: str) -> list[Event]:
+        finished = {"type": "RUN_FINISHED", **self._ids}
+        if state == "complete":
+            return [self._last or finished]
+        if state == "stopped":
+            return [*reversed(self._owed), {**finished, "outcome": {"type": "cancelled"}}]
+        return [{"type": "RUN_ERROR", "code": state, "message": f"The reply has ended as {state}."}]
+
+
+async def as_run(run_input: RunAgentInput, body: AsyncIterator[bytes]) -> AsyncIterator[str]:
+    run = Run(run_input)
+    async for piece in body:
+        # Each piece has whole events, or the comment that keeps a connection open.
+        for block in piece.decode().split("\n\n")[:-1]:
+            fields, _, data = block.partition("\ndata: ")
+            if not data:
+                yield ":\n\n"
+                continue
+            value = json.loads(data)
+            for event in run.end(value["state"]) if fields.endswith("\nevent: end") else run.add(value):
+                yield f"data: {json.dumps(event)}\n\n"

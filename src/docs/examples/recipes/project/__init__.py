@@ -1,0 +1,1 @@
+"""A Django project with three sets of views. The variable ROUTES chooses one."""
