@@ -93,7 +93,7 @@ def parse_options() -> argparse.Namespace:
         parser.error(f"there is no directory {options.json.parent}")
     options.sides = choose_sides(options.weir or [Build("weir", peers.TARGET / "release/weir", CLIENT)], options.sides)
     if not any(sides_in(options, language) for language in options.languages):
-        parser.error("these sides run only in Node.js")
+        parser.error("these sides run only in another language")
     for needed in ["node", "npm", "ss", *(program_of(side) for side in options.sides if not side.build)]:
         if not shutil.which(needed):
             parser.error(f"{needed} is not on the PATH")

@@ -3,6 +3,8 @@
 from pathlib import Path
 from typing import NamedTuple
 
+PYTHON_BACKEND = "backend in Python"
+
 
 class Kind(NamedTuple):
     """A way to bring a reply to its page."""
@@ -14,7 +16,7 @@ class Kind(NamedTuple):
     promise: str
 
     def runs_in(self, language: str) -> bool:
-        return language == "node" or self.source == "servers"
+        return self.source == "servers" or (self.source == PYTHON_BACKEND) == (language == "python")
 
 
 MAJORITY = "is on the disks of a majority"
@@ -25,9 +27,11 @@ KINDS = {
     "weir-instant": Kind("Weir, instant", "weir", "backend", "is stored with the next batch"),
     "weir-relay": Kind("Weir, stored first", "weir", "backend", MAJORITY),
     "resumable-stream": Kind("resumable-stream", "redis", "backend", "is only in the backend's memory"),
+    "weir-async": Kind("Weir, async", "weir", PYTHON_BACKEND, "is stored with the next batch"),
+    "weir-blocking": Kind("Weir, blocking", "weir", PYTHON_BACKEND, "is stored with the next batch"),
 }
 # The side with which the others of the same source are compared.
-BASELINES = {"servers": "nats", "backend": "resumable-stream"}
+BASELINES = {"servers": "nats", "backend": "resumable-stream", PYTHON_BACKEND: "weir-async"}
 
 
 class Build(NamedTuple):

@@ -1,13 +1,16 @@
-"""backend.mjs in Python, for pages that read from the servers. Each side imports only its own client."""
+"""backend.mjs in Python. Each side imports only its own client."""
 
 import asyncio
 import itertools
 import json
 import random
+import socket
 import ssl
 import sys
+import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from functools import partial
 
 PLAN = json.loads(sys.argv[1])
 # Each client would otherwise load the system's certificates.
@@ -15,13 +18,15 @@ SSL_CONTEXT = ssl.create_default_context()
 
 Chunks = AsyncIterator[dict[str, str]]
 # Creates the reply of this name, and then writes the chunks without waiting for each acknowledgement.
-Backend = Callable[[str, Chunks], Awaitable[None]]
+Writer = Callable[[str, Chunks], Awaitable[None]]
+# Answers a page with a reply of this name and so many tokens.
+Backend = Callable[[str, int, asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 # A task that fails ends the process.
 tasks = asyncio.TaskGroup()
 
 
-async def weir_backend(urls: list[str]) -> Backend:
+async def weir_writer(urls: list[str]) -> Writer:
     from weir_client import AsyncWeir
 
     weir = AsyncWeir(urls, ssl_context=SSL_CONTEXT)
@@ -35,7 +40,7 @@ async def weir_backend(urls: list[str]) -> Backend:
     return write
 
 
-async def nats_backend(urls: list[str]) -> Backend:
+async def nats_writer(urls: list[str]) -> Writer:
     import nats
 
     stream = (await nats.connect(urls[0])).jetstream()
@@ -54,7 +59,7 @@ async def nats_backend(urls: list[str]) -> Backend:
     return write
 
 
-async def redis_backend(urls: list[str]) -> Backend:
+async def redis_writer(urls: list[str]) -> Writer:
     from redis.asyncio import Redis
 
     redis = Redis.from_url(urls[0], max_connections=10_000)
@@ -89,29 +94,90 @@ def encode(chunk: dict[str, str]) -> bytes:
     return json.dumps(chunk, separators=(",", ":")).encode()
 
 
-async def model(tokens: int, from_page: asyncio.StreamReader, to_page: asyncio.StreamWriter) -> Chunks:
-    """Begins when the page follows the reply."""
-    to_page.write(b"\n")
-    await from_page.readline()
-    yield {"type": "text-start", "id": "1"}
+def timed_chunks(tokens: int) -> Iterator[tuple[dict[str, str], float]]:
+    """Each comes with the time when the next is due."""
     due = time.monotonic()
+    yield {"type": "text-start", "id": "1"}, due
     for number in range(tokens):
-        yield {"type": "text-delta", "id": "1", "delta": f"@{number}:{time.monotonic_ns() // 1000}"}
         due += random.uniform(0.5, 1.5) / PLAN["rate"]
+        yield {"type": "text-delta", "id": "1", "delta": f"@{number}:{time.monotonic_ns() // 1000}"}, due
+    yield {"type": "text-end", "id": "1"}, due
+
+
+async def model(tokens: int) -> Chunks:
+    for chunk, due in timed_chunks(tokens):
+        yield chunk
         if (early := due - time.monotonic()) > 0:
             await asyncio.sleep(early)
-    yield {"type": "text-end", "id": "1"}
+
+
+def blocking_model(tokens: int) -> Iterator[dict[str, str]]:
+    for chunk, due in timed_chunks(tokens):
+        yield chunk
+        if (early := due - time.monotonic()) > 0:
+            time.sleep(early)
+
+
+async def writing(connect: Callable[[list[str]], Awaitable[Writer]], urls: list[str]) -> Backend:
+    """A backend whose pages read from the servers."""
+    write = await connect(urls)
+
+    async def answer(name: str, tokens: int, from_page: asyncio.StreamReader, to_page: asyncio.StreamWriter) -> None:
+        async def chunks() -> Chunks:
+            # The model begins when the page follows the reply.
+            to_page.write(b"\n")
+            await from_page.readline()
+            async for chunk in model(tokens):
+                yield chunk
+
+        await write(name, chunks())
+
+    return answer
+
+
+async def async_backend(urls: list[str]) -> Backend:
+    from weir_client import AsyncWeir
+
+    weir = AsyncWeir(urls, ssl_context=SSL_CONTEXT)
+
+    async def answer(name: str, tokens: int, _: asyncio.StreamReader, to_page: asyncio.StreamWriter) -> None:
+        response = await weir.replies.begin(name, partial(model, tokens), ttl_seconds=PLAN["ttl_s"])
+        async for piece in response.body:
+            to_page.write(piece)
+
+    return answer
+
+
+def serve_in_threads() -> None:
+    """Gives each page a thread, as a WSGI server does."""
+    from weir_client import Weir
+
+    clients = [Weir(urls, ssl_context=SSL_CONTEXT) for urls in PLAN["backends"]]
+
+    def answer(page: socket.socket) -> None:
+        with page, page.makefile() as lines:
+            page.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
+            if line := lines.readline():
+                question = json.loads(line)
+                replies, generate = clients[question["backend"]].replies, partial(blocking_model, question["tokens"])
+                for piece in replies.begin(question["name"], generate, ttl_seconds=PLAN["ttl_s"]).body:
+                    page.sendall(piece)
+
+    with socket.create_server(("127.0.0.1", PLAN["backend_port"]), backlog=4096) as server:
+        while True:
+            threading.Thread(target=answer, args=[server.accept()[0]], daemon=True).start()
 
 
 async def answer(backends: list[Backend], from_page: asyncio.StreamReader, to_page: asyncio.StreamWriter) -> None:
     if line := await from_page.readline():
         question = json.loads(line)
-        await backends[question["backend"]](question["name"], model(question["tokens"], from_page, to_page))
+        await backends[question["backend"]](question["name"], question["tokens"], from_page, to_page)
     to_page.close()
 
 
-async def main() -> None:
-    connect = {"weir": weir_backend, "nats": nats_backend, "redis": redis_backend}[PLAN["kind"]]
+async def serve() -> None:
+    writers = {"weir": weir_writer, "nats": nats_writer, "redis": redis_writer}
+    connect = partial(writing, writers[PLAN["kind"]]) if PLAN["kind"] in writers else async_backend
     async with tasks:
         backends = [await connect(urls) for urls in PLAN["backends"]]
         server = await asyncio.start_server(
@@ -121,4 +187,7 @@ async def main() -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    if PLAN["kind"] == "weir-blocking":
+        serve_in_threads()
+    else:
+        asyncio.run(serve())
