@@ -26,7 +26,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 import httpx
 from support import NODES, PATIENT, PROXIES, TEXT, TOKEN, Case, collect, new_name, run_program, weir
 from weir_client import AsyncWeir, RestartError, Weir, WeirError
-from weir_client._pool import Pools
+from weir_client._connection import Connection
 from weir_kit import wait_until
 
 
@@ -39,17 +39,17 @@ def plan(number):
 
 def first_post_gets(replace):
     """The next POST takes effect, but its response is the result of `replace`."""
-    send = Pools.handle_async_request
+    send = Connection._send
     pending = [replace]
 
-    async def replacing(client, request, **options):
-        response = await send(client, request, **options)
-        if request.method != "POST" or not pending:
+    async def replacing(connection, node, call, *arguments):
+        response = await send(connection, node, call, *arguments)
+        if call.method != "POST" or not pending:
             return response
         await response.aclose()
         return pending.pop()()
 
-    return mock.patch.object(Pools, "handle_async_request", replacing)
+    return mock.patch.object(Connection, "_send", replacing)
 
 
 class Tests(Case):

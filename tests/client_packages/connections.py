@@ -16,7 +16,7 @@ import httpx
 from gateway import NDJSON, Gateway
 from support import NODES, PATIENT, UNHURRIED, UnhurriedCase, collect, new_name, timing_out, weir
 from weir_client import AsyncWeir, Weir
-from weir_client._http1 import ResponseParser, encode_request
+from weir_client._http1 import ResponseParser, encode_post
 from weir_kit import wait_until
 
 
@@ -90,7 +90,7 @@ class Connections(UnhurriedCase):
             old, tried = list(self.gateway.connections), []
             self.gateway.rule = silence_old
             attempts = itertools.count()
-            with timing_out(lambda request: self.name in request.url.path and next(attempts) == 0):
+            with timing_out(lambda _, call: self.name in call.path and next(attempts) == 0):
                 client.head(self.name)
         wait_until(lambda: tried)
         self.assertEqual(len(tried), 1)
@@ -216,5 +216,4 @@ class Http1(unittest.TestCase):
             b"HTTP/1.1 200 OK\r\n" + b"x" * 200_000,
         ]:
             self.assertRaises(httpx.RemoteProtocolError, self.parse, response, 1000)
-        request = httpx.Request("POST", NODES[0], headers={"authorization": "a\r\nother: b"})
-        self.assertRaises(httpx.LocalProtocolError, encode_request, request)
+        self.assertRaises(httpx.LocalProtocolError, encode_post, b"/", {"authorization": "a\r\nother: b"}, b"")

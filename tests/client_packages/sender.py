@@ -188,7 +188,7 @@ class Sender(UnhurriedCase):
 
         names, writers = self.open_async(2)
         self.on_bulk(lambda exchange: exchange.stay_silent())
-        with timing_out(lambda request: request.url.path == "/v1/bulk"):
+        with timing_out(lambda _, call: call.is_bulk):
             self.append_together(writers, 1)
             self.finish(*(writer.flush() for writer in writers))
         # The gateway may read a request after the client has given it up.
@@ -366,8 +366,8 @@ class Sender(UnhurriedCase):
         self.assertEqual(self.gateway.singles, [name])
 
     def test_large_message_leaves_a_node_that_reads_nothing(self):
-        def is_frozen(request):
-            return request.url.port == port
+        def is_frozen(node, _):
+            return node.endswith(f":{port}")
 
         def refuse_appends(exchange):
             if exchange.is_single:

@@ -1,6 +1,7 @@
 """What the tests of the Python package share."""
 
 import contextlib
+import dataclasses
 import os
 import signal
 import subprocess
@@ -10,7 +11,7 @@ import uuid
 from unittest import mock
 
 from weir_client import Weir, WeirError
-from weir_client._pool import Pools
+from weir_client._connection import Connection
 
 NODES = os.environ["NODES"].split()
 PROXIES = os.environ["PROXIES"].split()
@@ -37,14 +38,14 @@ def collect(batches):
 
 def timing_out(is_unanswered):
     """Shortens the timeout only of requests that the test never answers, so that a slow machine fails no other."""
-    send = Pools.handle_async_request
+    send = Connection._send
 
-    async def shortening(client, request, **options):
-        if is_unanswered(request):
-            request.extensions["timeout"].update(read=0.5, write=0.5)
-        return await send(client, request, **options)
+    async def shortening(connection, node, call, *arguments):
+        if is_unanswered(node, call):
+            call = dataclasses.replace(call, timeout=0.5)
+        return await send(connection, node, call, *arguments)
 
-    return mock.patch.object(Pools, "handle_async_request", shortening)
+    return mock.patch.object(Connection, "_send", shortening)
 
 
 def run_program(name, code, first=""):

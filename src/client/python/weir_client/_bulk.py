@@ -10,6 +10,7 @@ from ._connection import Call
 from ._errors import PROBLEM_TYPE
 from ._items import Item
 from ._messages import JSON_TYPE
+from ._pool import RESULTS_TYPE
 
 MAX_ITEMS = 1000
 # Half of what Weir accepts, and nginx by default.
@@ -50,7 +51,7 @@ def call_of(items: list[Item], texts: list[bytes]) -> Call:
 
 def has_results(response: httpx.Response) -> bool:
     content_type: str = response.headers.get("content-type", "")
-    return content_type.startswith("application/x-ndjson")
+    return content_type.startswith(RESULTS_TYPE)
 
 
 def parse_results(lines: bytes) -> list[Result]:

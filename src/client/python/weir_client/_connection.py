@@ -13,6 +13,7 @@ from typing import TypedDict, TypeVar, cast
 import httpx
 
 from ._credential import Credential, Secret
+from ._direct import DirectResponse
 from ._errors import WeirError, parse_problem, type_of_status
 from ._nodes import Detour, Nodes
 from ._pool import PoolingClient
@@ -227,6 +228,10 @@ class Connection:
 
     async def attempt(self, node: str, call: Call, progress: Progress) -> httpx.Response:
         """Sends a request once. Returns only a success."""
+        return cast(httpx.Response, await self.attempt_bulk(node, call, progress))
+
+    async def attempt_bulk(self, node: str, call: Call, progress: Progress) -> httpx.Response | DirectResponse:
+        """The same for a call that may be a bulk request."""
         what = describe(node, call)
         progress.sent_at = time.monotonic()
         patience = 2 ** (progress.timeouts // TIMEOUTS_PER_DOUBLING)
@@ -234,14 +239,11 @@ class Connection:
             progress.secret = await progress.credential.get(2 * patience * self._timeout)
         except Exception as cause:
             raise unanswered(f"{what}: getting the credentials failed", cause, progress) from cause
-        request = self._request(node, call, progress.secret, patience)
         is_write = call.method not in READS
         try:
-            if call.is_bulk:
-                response = await self._http.send_bulk(request)
-            else:
-                with logged_at_debug():
-                    response = await self._http.send(request, stream=True)
+            response = await self._send(node, call, progress.secret, patience)
+            if isinstance(response, DirectResponse):
+                return response
             if not response.is_success or not call.is_streamed:
                 try:
                     await response.aread()
@@ -260,23 +262,31 @@ class Connection:
             return response
         raise refused(what, response, is_write, progress)
 
-    def _request(self, node: str, call: Call, secret: str | None, patience: int) -> httpx.Request:
-        url = bulk_url(node + call.path) if call.is_bulk else httpx.URL(node + call.path)
+    async def _send(self, node: str, call: Call, secret: str | None, patience: int) -> httpx.Response | DirectResponse:
+        headers = defined(call.headers)
+        if secret and not call.link:
+            headers["authorization"] = f"Bearer {secret}"
+        connect = patience * CONNECT_SECONDS
+        silence = patience * min(self._timeout, call.timeout)
+        if call.is_bulk and self._http.is_direct(url := bulk_url(node + call.path)):
+            return await self._http.post_directly(url, headers, call.body, connect, silence)
+        url = self._url(node, call, secret)
+        if url.params.get("live") == "long-poll":
+            silence += LONG_POLL_SECONDS
+        timeout = httpx.Timeout(silence, connect=connect)
+        request = self._http.build_request(call.method, url, headers=headers, content=call.body, timeout=timeout)
+        with logged_at_debug():
+            return await self._http.send(request, stream=True)
+
+    def _url(self, node: str, call: Call, secret: str | None) -> httpx.URL:
+        url = httpx.URL(node + call.path)
         if call.query or url.query:
             url = url.copy_merge_params(defined(call.query))
-        live = url.params.get("live") if url.query else None
-        headers = defined(call.headers)
-        if live == "sse" and "heartbeat" not in url.params:
+        if url.params.get("live") == "sse" and "heartbeat" not in url.params:
             url = url.copy_set_param("heartbeat", max(1, int(self._timeout / 2.5)))
         if secret and call.link:
             url = url.copy_set_param("link", httpx.URL(secret).params.get("link", secret))
-        elif secret:
-            headers["authorization"] = f"Bearer {secret}"
-        silence = patience * min(self._timeout, call.timeout) + (LONG_POLL_SECONDS if live == "long-poll" else 0)
-        limits = httpx.Timeout(silence, connect=patience * CONNECT_SECONDS)
-        extensions = {"timeout": limits.as_dict(), "is_bulk": call.is_bulk}
-        build = self._http.build_bulk_request if call.is_bulk else self._http.build_request
-        return build(call.method, url, headers=headers, content=call.body, extensions=extensions)
+        return url
 
 
 def describe(node: str, call: Call) -> str:

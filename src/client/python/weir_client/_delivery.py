@@ -9,6 +9,7 @@ import httpx
 
 from . import _bulk as bulk
 from ._connection import NOT_SENT, Call, Connection, Progress, describe, log, refused, unanswered
+from ._direct import DirectResponse
 from ._errors import WeirError, is_problem
 from ._items import Item
 from ._pool import retire_connection
@@ -23,6 +24,8 @@ MAX_FRUITLESS_REQUESTS = 2
 # The pause between two probes of a missing route doubles from the first value to the second.
 MIN_PROBE_SECONDS = 0.25
 MAX_PROBE_SECONDS = 30
+
+Results = httpx.Response | DirectResponse
 
 
 class Route:
@@ -82,6 +85,7 @@ class Delivery:
         except WeirError as error:
             self._fail_request(node, items, error, request)
             return
+        self.routes[node].note_success()
         try:
             async with contextlib.aclosing(response):
                 await self._read_results(node, response, pending, request)
@@ -97,22 +101,21 @@ class Delivery:
     async def probe(self, node: str, item: Item) -> None:
         """Tries the route with a check of the item's stream, so that no message has to wait for the outcome."""
         [(_, call)] = bulk.pack([Item(item.outbox, "check", item.began)])
-        call.is_streamed = False
-        with contextlib.suppress(WeirError):
-            await self._open(node, call, Progress(self._connection.token))
+        with contextlib.suppress(WeirError, httpx.RequestError):
+            async with contextlib.aclosing(await self._open(node, call, Progress(self._connection.token))) as response:
+                async for _ in response.aiter_bytes():
+                    pass
+            self.routes[node].note_success()
 
-    async def _open(self, node: str, call: Call, request: Progress) -> httpx.Response:
-        response = await self._connection.attempt(node, call, request)
-        if not bulk.has_results(response):
+    async def _open(self, node: str, call: Call, request: Progress) -> Results:
+        response = await self._connection.attempt_bulk(node, call, request)
+        if isinstance(response, httpx.Response) and not bulk.has_results(response):
             await response.aclose()
             request.is_outcome_unknown = True
             raise WeirError(f"{describe(node, call)}: the response did not come from Weir", response=response)
-        self.routes[node].note_success()
         return response
 
-    async def _read_results(
-        self, node: str, response: httpx.Response, pending: dict[int, Item], request: Progress
-    ) -> None:
+    async def _read_results(self, node: str, response: Results, pending: dict[int, Item], request: Progress) -> None:
         """Removes each item from `pending` as its result arrives."""
         rest = b""
         async for chunk in response.aiter_bytes():

@@ -1,8 +1,8 @@
 """
-A transport for bulk requests, which speaks HTTP/1.1 directly on asyncio.
+The connections for bulk requests, which speak HTTP/1.1 directly on asyncio.
 
-That of httpx takes a dozen turns of the event loop for each request. They would be most of the sender's CPU time, and in
-each of them its thread may have to wait for the interpreter's lock.
+The transport of httpx takes a dozen turns of the event loop for each request, and in each of them its thread may have to wait for
+the interpreter's lock. Together with its objects for a request and a response, they would be most of the sender's CPU time.
 """
 
 import asyncio
@@ -13,39 +13,74 @@ from typing import cast
 
 import httpx
 
-from ._http1 import ResponseParser, encode_request
+from ._http1 import Head, ResponseParser
 
 # Many proxies close a connection that has been idle for 5 s.
 IDLE_SECONDS = 4
 # After so long, a connect also tries the host's next address.
 NEXT_ADDRESS_SECONDS = 0.25
+READ_BYTES = 64 * 1024
 
 
-class DirectTransport(httpx.AsyncBaseTransport):
-    """Carries one request at a time, always to the same origin."""
+class DirectPool:
+    """The connections of one event loop to one origin. Each carries one request at a time."""
 
-    def __init__(self, context: ssl.SSLContext) -> None:
+    def __init__(self, url: httpx.URL, context: ssl.SSLContext) -> None:
+        self._url = url
         self._context = context
-        self._wire: Wire | None = None
+        self._busy: set[Wire] = set()
+        self._idle: list[Wire] = []
+        # All connections read into this. Otherwise asyncio maps and unmaps 256 KiB for each read.
+        self._scratch = memoryview(bytearray(READ_BYTES))
 
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        timeouts = request.extensions["timeout"]
-        if self._wire is None or not self._wire.is_reusable():
-            await self.aclose()
-            self._wire = await self._connect(request.url, timeouts["connect"])
-        return await self._wire.exchange(request, timeouts["read"])
+    async def send(self, request: bytes, connect_seconds: float, silence_seconds: float) -> "DirectResponse":
+        wire = self._take_idle() or await self._connect(connect_seconds)
+        self._busy.add(wire)
+        try:
+            return DirectResponse(await wire.exchange(request, silence_seconds), wire, self)
+        except BaseException:
+            self.give_back(wire)
+            raise
 
-    async def _connect(self, url: httpx.URL, timeout: float) -> "Wire":
-        is_secure = url.scheme == "https"
+    def give_back(self, wire: "Wire") -> None:
+        self._busy.discard(wire)
+        # What has broken one connection may have broken the idle ones, and a load balancer chooses again for a new one.
+        if wire.has_failed:
+            self._close_idle()
+        if wire.is_reusable():
+            wire.close_if_idle()
+            self._idle.append(wire)
+        else:
+            wire.close()
+
+    async def close(self) -> None:
+        self._close_idle()
+        while self._busy:
+            self._busy.pop().close()
+
+    def _take_idle(self) -> "Wire | None":
+        while self._idle:
+            wire = self._idle.pop()
+            if wire.is_reusable():
+                return wire
+            wire.close()
+        return None
+
+    def _close_idle(self) -> None:
+        while self._idle:
+            self._idle.pop().close()
+
+    async def _connect(self, timeout: float) -> "Wire":
+        is_secure = self._url.scheme == "https"
         if is_secure:
             self._context.set_alpn_protocols(["http/1.1"])
         try:
             # As in httpx, the handshake gets as much time again.
             async with asyncio.timeout(2 * timeout if is_secure else timeout):
                 _, wire = await asyncio.get_running_loop().create_connection(
-                    Wire,
-                    url.raw_host.decode(),
-                    url.port or (443 if is_secure else 80),
+                    lambda: Wire(self._scratch),
+                    self._url.raw_host.decode(),
+                    self._url.port or (443 if is_secure else 80),
                     ssl=self._context if is_secure else None,
                     happy_eyeballs_delay=NEXT_ADDRESS_SECONDS,
                 )
@@ -55,19 +90,42 @@ class DirectTransport(httpx.AsyncBaseTransport):
             raise httpx.ConnectError(str(cause)) from cause
         return wire
 
+
+class DirectResponse(httpx.AsyncByteStream):
+    """It holds its connection until it is closed. It can stand in for a response of httpx, or be the body of one."""
+
+    def __init__(self, head: Head, wire: "Wire", pool: DirectPool) -> None:
+        self.head = head
+        self.extensions = {"retire": wire.retire}
+        self._wire = wire
+        self._pool: DirectPool | None = pool
+
+    def __aiter__(self) -> AsyncIterator[bytes]:
+        return self
+
+    async def __anext__(self) -> bytes:
+        if piece := await self._wire.read():
+            return piece
+        raise StopAsyncIteration
+
+    def aiter_bytes(self) -> AsyncIterator[bytes]:
+        return self
+
     async def aclose(self) -> None:
-        if self._wire:
-            self._wire.close()
-            self._wire = None
+        pool, self._pool = self._pool, None
+        if pool:
+            pool.give_back(self._wire)
 
 
-class Wire(asyncio.Protocol, httpx.AsyncByteStream):
-    """One connection, which is also the body of its current response."""
+class Wire(asyncio.BufferedProtocol):
+    """One connection."""
 
-    def __init__(self) -> None:
+    def __init__(self, scratch: memoryview) -> None:
+        self.has_failed = False
         self._loop = asyncio.get_running_loop()
+        self._scratch = scratch
         self._buffer = bytearray()
-        self._response: ResponseParser | None = None
+        self._response = ResponseParser(self._buffer)
         self._is_lost = False
         self._timeout = 0.0
         # While a response is awaited. Its result says whether anything has happened in time.
@@ -79,14 +137,17 @@ class Wire(asyncio.Protocol, httpx.AsyncByteStream):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
 
-    def data_received(self, data: bytes) -> None:
-        self._buffer += data
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._scratch
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._buffer += self._scratch[:nbytes]
         if self._arrival and not self._arrival.done():
             self._arrival.set_result(True)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_lost = True
-        self.data_received(b"")
+        self.buffer_updated(0)
         if self._timer:
             self._timer.cancel()
 
@@ -94,31 +155,45 @@ class Wire(asyncio.Protocol, httpx.AsyncByteStream):
         if not self._transport.is_closing():
             self._transport.abort()
 
+    def close_if_idle(self) -> None:
+        """The loop keeps a connection alive, also after its client was dropped."""
+        self._set_deadline(self._loop.time() + IDLE_SECONDS)
+
+    def retire(self) -> None:
+        self._response.keeps_alive = False
+
     def is_reusable(self) -> bool:
-        is_idle = self._response is None or (self._response.has_ended and self._response.keeps_alive)
+        is_idle = self._response.has_ended and self._response.keeps_alive
         return is_idle and not (self._buffer or self._transport.is_closing())
 
-    async def exchange(self, request: httpx.Request, timeout: float) -> httpx.Response:
-        if self._transport.is_closing():
-            raise httpx.ConnectError("the connection was closed at once")
-        self._timeout = timeout
-        self._transport.write(encode_request(request))
-        response = self._response = ResponseParser(self._buffer)
-        while not (head := response.take_head()):
-            await self._receive()
-        return httpx.Response(head.status, headers=head.headers, stream=self)
-
-    async def __aiter__(self) -> AsyncIterator[bytes]:
-        response = cast(ResponseParser, self._response)
-        while not response.has_ended:
-            if piece := response.take_body():
-                yield piece
-            elif self._is_lost and response.ends_with_connection:
-                break
-            elif not response.has_ended:
+    async def exchange(self, request: bytes, timeout: float) -> Head:
+        try:
+            if self._transport.is_closing():
+                raise httpx.ConnectError("the connection was closed at once")
+            self._timeout = timeout
+            self._response = ResponseParser(self._buffer)
+            self._transport.write(request)
+            while not (self._buffer and (head := self._response.take_head())):
                 await self._receive()
-        # The loop keeps a connection alive, also after its client was dropped.
-        self._set_deadline(self._loop.time() + IDLE_SECONDS)
+        except httpx.TransportError:
+            self.has_failed = True
+            raise
+        return head
+
+    async def read(self) -> bytes:
+        """The next piece of the body, or no bytes at its end."""
+        response = self._response
+        try:
+            while not response.has_ended:
+                if piece := response.take_body():
+                    return piece
+                if response.has_ended or (self._is_lost and response.ends_with_connection):
+                    break
+                await self._receive()
+        except httpx.TransportError:
+            self.has_failed = True
+            raise
+        return b""
 
     async def _receive(self) -> None:
         if self._is_lost:

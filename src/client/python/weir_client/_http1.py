@@ -5,6 +5,7 @@ h11 checks every byte of every header in Python, which took a third of the sende
 """
 
 import re
+from collections.abc import Mapping
 from typing import NamedTuple
 
 import httpx
@@ -12,23 +13,31 @@ import httpx
 MAX_HEAD_BYTES = 100 * 1024
 LINE_END = b"\r\n"
 HEAD_END = b"\r\n\r\n"
-STATUS_LINE = re.compile(rb"HTTP/1\.([01]) ([1-5]\d\d)(?: |$)")
+STATUS_LINE = re.compile(rb"HTTP/1\.([01]) ([1-5]\d\d)(?:[ \r]|$)")
+DECISIVE_FIELD = re.compile(
+    rb"\n(content-(?:length|type|encoding)|transfer-encoding|connection|set-cookie):[ \t]*([^\r]*)"
+)
 CHUNK_LINE = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;.*)?")
-FORBIDDEN_IN_VALUE = re.compile(rb"[\0\r\n]")
+FORBIDDEN_IN_VALUE = re.compile(r"[^\t -~]")
 STATUSES_WITHOUT_BODY = (204, 304)
 
 
 class Head(NamedTuple):
     status: int
-    headers: list[tuple[bytes, bytes]]
+    # Those of `DECISIVE_FIELD`, in lower case.
+    fields: dict[bytes, bytes]
+    text: bytes
+
+    def headers(self) -> list[tuple[bytes, bytes]]:
+        fields = (line.partition(b":") for line in self.text.split(LINE_END)[1:])
+        return [(name, value.strip()) for name, _, value in fields]
 
 
-def encode_request(request: httpx.Request) -> bytes:
-    headers = request.headers.raw
-    if FORBIDDEN_IN_VALUE.search(b"".join([value for _, value in headers])):
+def encode_post(path: bytes, headers: Mapping[str, str], body: bytes) -> bytes:
+    if FORBIDDEN_IN_VALUE.search("".join(headers.values())):
         raise httpx.LocalProtocolError("a header has a character that HTTP does not allow")
-    lines = [b"%b %b HTTP/1.1" % (request.method.encode(), request.url.raw_path), *map(b": ".join, headers)]
-    return LINE_END.join(lines) + HEAD_END + request.content
+    fields = "\r\n".join(map(": ".join, headers.items())).encode()
+    return b"POST %b HTTP/1.1\r\n%b\r\ncontent-length: %d\r\n\r\n%b" % (path, fields, len(body), body)
 
 
 class ResponseParser:
@@ -49,13 +58,11 @@ class ResponseParser:
     def take_head(self) -> Head | None:
         """Skips informational responses."""
         while (text := self._take_until(HEAD_END)) is not None:
-            first, *lines = text.split(LINE_END)
-            match = STATUS_LINE.match(first)
+            match = STATUS_LINE.match(text)
             if not match:
                 raise httpx.RemoteProtocolError("the response is not HTTP/1.1")
             if (status := int(match[2])) >= 200:
-                fields = (line.partition(b":") for line in lines)
-                head = Head(status, [(name.lower(), value.strip()) for name, _, value in fields])
+                head = Head(status, dict(DECISIVE_FIELD.findall(text.lower())), text)
                 self._begin_body(head, is_persistent=match[1] == b"1")
                 return head
         return None
@@ -77,20 +84,20 @@ class ResponseParser:
         return b"".join(pieces)
 
     def _begin_body(self, head: Head, is_persistent: bool) -> None:
-        headers = dict(head.headers)
+        headers = head.fields
         length = headers.get(b"content-length")
         if head.status in STATUSES_WITHOUT_BODY:
             self.has_ended = True
-        elif headers.get(b"transfer-encoding", b"").lower() == b"chunked":
+        elif headers.get(b"transfer-encoding", b"").rstrip() == b"chunked":
             self._is_chunked = True
         elif length is None:
             self.ends_with_connection = True
-        elif length.isdigit():
+        elif length.rstrip().isdigit():
             self._left_bytes = int(length)
             self.has_ended = not self._left_bytes
         else:
             raise httpx.RemoteProtocolError("the response has an invalid Content-Length")
-        closes = self.ends_with_connection or b"close" in headers.get(b"connection", b"").lower()
+        closes = self.ends_with_connection or b"close" in headers.get(b"connection", b"")
         self.keeps_alive = is_persistent and not closes
 
     def _read_chunk_line(self, line: bytes) -> None:

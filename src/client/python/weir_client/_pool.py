@@ -12,14 +12,23 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from functools import partial
-from typing import Any, cast
+from typing import Any, Generic, Protocol, TypeVar, cast
 
 import httpx
 
-from ._direct import IDLE_SECONDS, DirectTransport
+from ._direct import IDLE_SECONDS, DirectPool, DirectResponse
+from ._http1 import encode_post
 from ._runner import is_background, run_on
 
 Transport = httpx.AsyncBaseTransport
+RESULTS_TYPE = "application/x-ndjson"
+
+
+class Closable(Protocol):
+    async def close(self) -> None: ...
+
+
+AnyPool = TypeVar("AnyPool", bound=Closable)
 
 
 class Cookies(httpx.Cookies):
@@ -39,56 +48,81 @@ class PoolingClient(httpx.AsyncClient):
         self._cookies = Cookies()
         # Firewalls refuse a request without these.
         self._usual_headers = {name: self.headers[name] for name in ["accept", "user-agent"]}
+        self._direct_pools = ByLoop[DirectPool]()
 
-    def build_bulk_request(
-        self, method: str, url: httpx.URL, *, headers: dict[str, str], content: bytes, extensions: dict[str, Any]
-    ) -> httpx.Request:
-        """`build_request` takes twice as long, as it merges each argument with the client's settings."""
-        headers = self._usual_headers | headers
-        return httpx.Request(method, url, headers=headers, content=content, cookies=self.cookies, extensions=extensions)
+    def is_direct(self, url: httpx.URL) -> bool:
+        """Whether no proxy variable applies."""
+        return self._transport_for_url(url) is self._transport
 
-    async def send_bulk(self, request: httpx.Request) -> httpx.Response:
-        """`send` would also handle logins, redirects, hooks and logs, of which a bulk request has none."""
-        response = await self._transport_for_url(request.url).handle_async_request(request)
-        response.request = request
-        self.cookies.extract_cookies(response)
+    async def post_directly(
+        self, url: httpx.URL, headers: dict[str, str], body: bytes, connect_seconds: float, silence_seconds: float
+    ) -> DirectResponse | httpx.Response:
+        """Only plain results of a bulk request come as a `DirectResponse`."""
+        host = url.netloc.decode()
+        headers = {"host": host, **self._usual_headers, **headers}
+        if self._cookies and (cookie := httpx.Request("POST", url, cookies=self._cookies).headers.get("cookie")):
+            headers["cookie"] = cookie
+        pool = self._direct_pools.get((url.scheme, host), lambda: DirectPool(url, self._context))
+        direct = await pool.send(encode_post(url.raw_path, headers, body), connect_seconds, silence_seconds)
+        status, fields, _ = direct.head
+        is_plain = b"content-encoding" not in fields and b"set-cookie" not in fields
+        if is_plain and status == 200 and fields.get(b"content-type") == RESULTS_TYPE.encode():
+            return direct
+        request = httpx.Request("POST", url)
+        response = httpx.Response(
+            status, headers=direct.head.headers(), stream=direct, request=request, extensions=direct.extensions
+        )
+        self._cookies.extract_cookies(response)
         return response
 
+    async def aclose(self) -> None:
+        await self._direct_pools.close()
+        await super().aclose()
+
     def _init_transport(self, *args: Any, **options: Any) -> Transport:
-        return Pools(partial(super()._init_transport, *args, **options), partial(DirectTransport, self._context))
+        return Pools(partial(super()._init_transport, *args, **options))
 
     def _init_proxy_transport(self, *args: Any, **options: Any) -> Transport:
         new_transport = partial(super()._init_proxy_transport, *args, **options)
         # A proxy that httpx cannot use is an error at once.
         new_transport()
-        return Pools(new_transport, new_transport)
+        return Pools(new_transport)
 
 
-class Pools(Transport):
-    """One pool for each event loop and origin, and another for its bulk requests."""
+class ByLoop(Generic[AnyPool]):
+    """One pool for each event loop and origin."""
 
-    def __init__(self, new_transport: Callable[[], Transport], new_bulk_transport: Callable[[], Transport]) -> None:
-        self._new_transport = new_transport
-        self._new_bulk_transport = new_bulk_transport
-        self._pools: dict[tuple[asyncio.AbstractEventLoop, str, bytes, bool], Pool] = {}
+    def __init__(self) -> None:
+        self._pools: dict[tuple[asyncio.AbstractEventLoop, object], AnyPool] = {}
 
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        is_bulk = request.extensions["is_bulk"]
-        key = (asyncio.get_running_loop(), request.url.scheme, request.url.netloc, is_bulk)
+    def get(self, origin: object, new_pool: Callable[[], AnyPool]) -> AnyPool:
+        key = (asyncio.get_running_loop(), origin)
         if key not in self._pools:
             self._forget_closed_loops()
-            self._pools[key] = Pool(self._new_bulk_transport if is_bulk else self._new_transport)
-        return await self._pools[key].send(request)
+            self._pools[key] = new_pool()
+        return self._pools[key]
 
     def _forget_closed_loops(self) -> None:
         for key in self._pools.copy():
             if key[0].is_closed():
                 self._pools.pop(key, None)
 
-    async def aclose(self) -> None:
-        for (loop, *_), pool in self._pools.copy().items():
+    async def close(self) -> None:
+        for (loop, _), pool in self._pools.copy().items():
             if loop is asyncio.get_running_loop() or is_background(loop):
                 await run_on(loop, pool.close)
+
+
+class Pools(Transport):
+    def __init__(self, new_transport: Callable[[], Transport]) -> None:
+        self._new_pool = partial(Pool, new_transport)
+        self._pools = ByLoop[Pool]()
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        return await self._pools.get((request.url.scheme, request.url.netloc), self._new_pool).send(request)
+
+    async def aclose(self) -> None:
+        await self._pools.close()
 
 
 class Pool:
@@ -116,8 +150,7 @@ class Pool:
             await self.give_back(transport, is_reusable=False)
             raise
         response.stream = Body(cast(httpx.AsyncByteStream, response.stream), self, transport)
-        if request.extensions["is_bulk"]:
-            response.extensions["retire"] = response.stream.retire
+        response.extensions["retire"] = response.stream.retire
         return response
 
     def note_failure(self, error: BaseException) -> None:
@@ -173,9 +206,9 @@ class Body(httpx.AsyncByteStream):
             await self._pool.give_back(self._transport, is_reusable)
 
 
-def retire_connection(bulk_response: httpx.Response) -> None:
+def retire_connection(response: httpx.Response | DirectResponse) -> None:
     """Closes the connection after this response."""
-    bulk_response.extensions["retire"]()
+    response.extensions["retire"]()
 
 
 @contextlib.contextmanager

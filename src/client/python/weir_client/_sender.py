@@ -133,8 +133,6 @@ class Sender:
 
     def _advance(self) -> None:
         """Begins a round if one is due, and sets the timer for the next."""
-        if self._timer:
-            self._timer.cancel()
         # Other threads fill a queue before they read these flags, so either they wake the sender, or it sees their entry.
         self._is_awake = False
         self._is_hurried = False
@@ -143,7 +141,20 @@ class Sender:
             self._begin_round(now)
         if now < self._rounds.free_at() or any(self._queues):
             self._is_awake = True
-            self._timer = self.loop.call_later(max(0, self._next_round_at() - time.monotonic()), self._advance)
+            self._advance_within(max(0, self._next_round_at() - time.monotonic()))
+
+    def _advance_within(self, seconds: float) -> None:
+        """A timer that is due earlier stays, as moving it for each round would cost more than a needless call."""
+        due = self.loop.time() + seconds
+        if self._timer and self._timer.when() <= due:
+            return
+        if self._timer:
+            self._timer.cancel()
+        self._timer = self.loop.call_at(due, self._on_timer)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._advance()
 
     def _interval(self) -> float:
         return max(self._least_interval, self.connection.slowdown.seconds())
