@@ -200,6 +200,25 @@ await describe("events", () => {
     }
   })
 
+  test("a late claim does not undo the stop of its unstored reply", async () => {
+    const [name, isBack] = [newName(), withResolvers()]
+    const client = new Weir({ nodes, token, fetch: (url, init) => isBack.promise.then(() => weir.fetch(url, init)) })
+    const page = open(await client.replies.begin(name, model(1, hang), { ...PATIENT, onUnstored: isBack.resolve }))
+    await until(async () => (await weir.head(name)) && (await weir.read(name)).messages.length > 0)
+    await weir.replies.stop(name)
+    await page.done
+    assert.deepEqual(page.data(), [1, { state: "stopped" }])
+    await until(async () => !(await weir.head(name)))
+  })
+
+  test("a model that has ended before its writer timeout is saved as complete", async () => {
+    const [{ client, cut, mend }, name, finished] = [breakable({ retryForMs: 600_000 }), newName(), withResolvers()]
+    await client.replies.begin(name, model(cut, 1), { writerTimeoutSeconds: 2, onFinish: finished.resolve, onError() {} })
+    await until(async () => (await weir.head(name)).closed)
+    mend()
+    assert.deepEqual(await finished.promise, { events: [1], state: "complete", isStored: false })
+  })
+
   test("a model in the same process is aborted when the stop returns", async () => {
     const [name, begun] = [newName(), withResolvers()]
     await weir.replies.begin(name, model(begun.resolve, hang), PATIENT)
@@ -224,6 +243,8 @@ await describe("events", () => {
       const called = method === "begin" ? replies.begin(newName(), unexpected) : replies[method](newName())
       await assert.rejects(called, (error) => error.status === 500 && error.cause.status === 401)
     }
+    const stranger = new Weir({ nodes, fetch: async () => new Response("<html>") })
+    await assert.rejects(stranger.replies.begin(newName(), unexpected), { status: 500 })
   })
 
   test("wrong arguments from plain JavaScript throw", async () => {
@@ -242,8 +263,15 @@ await describe("events", () => {
     ]
     for (const call of calls) await assert.rejects(call, TypeError, String(call))
     assert.equal(await weir.head(name), undefined)
-    await assert.rejects(write(name, model({}, { error: new Error("lost") })), /has a value of the type Error/)
+    await assert.rejects(write(name, model({}, { result: hang() })), /has a Promise/)
     assert.deepEqual(await weir.replies.read(name), { events: [{}], state: "failed" })
+    assert.equal((await weir.read(name, { offset: -1 })).offset, (await weir.close(name, null)).offset)
+  })
+
+  test("an event keeps what JSON would drop", async () => {
+    const name = newName()
+    await write(name, model({ error: new TypeError("lost"), set: new Set([1]), map: new Map([["a", {}]]) }))
+    assert.deepEqual((await weir.replies.read(name)).events, [{ error: { name: "TypeError", message: "lost" }, set: [1], map: { a: {} } }])
   })
 
   for (const shared of cases) {

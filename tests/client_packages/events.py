@@ -256,6 +256,42 @@ class EventCase(UnhurriedCase):
         return received
 
 
+class Outages(EventCase):
+    def test_late_claim_does_not_undo_the_stop_of_its_unstored_reply(self):
+        client, gate = self.client(), threading.Event()
+        self.addCleanup(gate.set)
+        self.thawed.clear()
+        response = self.begin(client, 1, gate.wait, on_unstored=lambda _: self.thawed.set())
+        wait_until(lambda: weir.head(self.name) and weir.read(self.name).messages, "the claim")
+        weir.replies.stop(self.name)
+        self.assertEqual(data_of(response), [1, {"state": "stopped"}])
+        wait_until(lambda: not weir.head(self.name), "the withdrawal")
+
+    def test_model_that_has_ended_before_its_writer_timeout_is_saved_as_complete(self):
+        def lose_appends():
+            gateway.rule = drop
+
+        gateway, finished = self.enterContext(Gateway(NODES[0])), []
+        client = self.enterContext(Weir(gateway.url, **UNHURRIED))
+        self.begin(client, lose_appends, 1, writer_timeout_seconds=2, on_finish=finished.append)
+        wait_until(lambda: weir.head(self.name).closed, "the writer timeout")
+        gateway.rule = lambda _: None
+        wait_until(lambda: finished, "on_finish")
+        self.assertEqual(finished, [FinishedReply(events=[1], state="complete", is_stored=False)])
+
+    def test_reply_is_saved_if_its_renewed_token_is_malformed(self):
+        def expire():
+            gateway.rule = lambda exchange: exchange.refuse(401, "login-needed")
+
+        tokens, finished = iter([UNHURRIED["token"], "\ufeffnew"]), []
+        gateway = self.enterContext(Gateway(NODES[0]))
+        client = Weir(gateway.url, **UNHURRIED | {"token": lambda: next(tokens)})
+        self.begin(client, expire, 1, on_finish=finished.append)
+        client.replies.drain()
+        self.assertEqual(finished, [FinishedReply(events=[1], state="failed", is_stored=False)])
+        self.assertTrue(self.errors)
+
+
 class Instant(EventCase):
     def test_page_gets_each_event_while_weir_is_silent_and_the_end_only_when_all_is_stored(self):
         self.enterContext(mock.patch("weir_client._replies.relay.COMMENT_SECONDS", 0.05))

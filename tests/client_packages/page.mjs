@@ -118,16 +118,19 @@ await describe("page", () => {
     assert.deepEqual(left.states, ["waiting", "streaming"])
   })
 
-  test("it stops an unstored reply by leaving it", async () => {
-    const client = new Weir({ nodes, retryForMs: 0, fetch: () => Promise.reject(new TypeError("connection refused")) })
-    const finished = withResolvers()
-    const backend = await startBackend(client, { onUnstored() {}, onFinish: finished.resolve })
-    const page = show(ask, backend)
-    backend.say(1)
-    await page.has(1)
-    await page.reply.stop()
-    assert.deepEqual([await page.reply.ended, backend.methods()], ["stopped", ["POST"]])
-    assert.deepEqual(await finished.promise, { events: [1], state: "stopped", isStored: false })
+  test("it stops an unstored reply by a request, or else by leaving it", async () => {
+    for (const isConfirmed of [true, false]) {
+      const client = new Weir({ nodes, retryForMs: 0, fetch: () => Promise.reject(new TypeError("connection refused")) })
+      const finished = withResolvers()
+      const backend = await startBackend(client, { onUnstored() {}, onFinish: finished.resolve })
+      const page = show(ask, backend)
+      backend.say(1)
+      await page.has(1)
+      if (!isConfirmed) backend.intercept = respond(200, { "content-type": "application/json" }, '{"error":"login"}')
+      await (isConfirmed ? page.reply.stop() : assert.rejects(page.reply.stop(), { name: "ReplyError", status: 200 }))
+      assert.deepEqual([await page.reply.ended, backend.methods()], ["stopped", ["POST", "DELETE"]])
+      assert.deepEqual(await finished.promise, { events: [1], state: "stopped", isStored: false })
+    }
   })
 
   test("a refusal, a web page and another kind of events are errors, and are not repeated", async () => {

@@ -7,7 +7,9 @@ import { resolve } from "node:path"
 const ts = createRequire(resolve("package.json"))("typescript")
 const root = resolve("node_modules/weir-client")
 const manifest = JSON.parse(readFileSync(resolve(root, "package.json")))
-const entries = Object.entries(manifest.exports).map(([path, file]) => ({
+// A file for a script tag is no module.
+const modules = Object.entries(manifest.exports).filter(([path]) => !path.endsWith(".js"))
+const entries = modules.map(([path, file]) => ({
   name: manifest.name + path.slice(1),
   file: resolve(root, file.replace(/\.js$/, ".d.ts")),
 }))

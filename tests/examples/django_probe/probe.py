@@ -1,6 +1,8 @@
 """The recipe's views, with a model and a callback that use the database, and that look for their request's trace."""
 
+import asyncio
 import os
+import time
 from contextvars import ContextVar
 from importlib import import_module
 
@@ -18,6 +20,9 @@ callbacks = []
 def traced(respond):
     def middleware(request):
         trace.set("traced")
+        # As a check of the user's login does.
+        if request.path != "/report":
+            Answer.objects.count()
         return respond(request)
 
     return middleware
@@ -38,19 +43,27 @@ async def async_model(_):
     yield {"text": f"{trace.get()} "}
 
 
+def count_open():
+    return sum(each.connection is not None for each in opened)
+
+
 def blocking_save(*arguments):
+    # With a small pool, a callback waits like this for the connection of its own request.
+    while count_open():
+        time.sleep(0.01)
     save(*arguments)
     callbacks.append(trace.get())
 
 
 async def async_save(*arguments):
+    while count_open():
+        await asyncio.sleep(0.01)
     await save(*arguments)
     callbacks.append(trace.get())
 
 
 def report(_):
-    open_connections = sum(each.connection is not None for each in opened)
-    return JsonResponse({"open_connections": open_connections, "traced_callbacks": callbacks.count("traced")})
+    return JsonResponse({"open_connections": count_open(), "traced_callbacks": callbacks.count("traced")})
 
 
 kind = os.environ["VIEWS"]

@@ -30,6 +30,22 @@ def closing_connections(work: Callable[..., T], *arguments: object) -> T:
         close_connections()
 
 
+def release_request_connections() -> None:
+    """
+    Call it in a request's thread when its response begins. That lasts until the callbacks have returned, which need connections of
+    their own. A test runs its request inside a transaction.
+    """
+    if is_in_use():
+        for connection in sys.modules["django.db"].connections.all(initialized_only=True):
+            if not connection.in_atomic_block:
+                connection.close()
+
+
+async def release_async_request_connections() -> None:
+    if sync := asgiref_of_server():
+        await sync.sync_to_async(release_request_connections)()
+
+
 def context_without_request() -> Context | None:
     """The caller's context variables, without those that lead to its request's thread. `None` if there are none to leave out."""
     sync = asgiref_of_server()

@@ -143,7 +143,7 @@ class Pool:
         transport = self._idle.pop()[1] if self._idle else self._new_transport()
         self._busy.add(transport)
         try:
-            with keeping_cancellation():
+            with keeping_cancellation(), reporting_alerts():
                 response = await transport.handle_async_request(request)
         except BaseException as error:
             self.note_failure(error)
@@ -223,3 +223,12 @@ def keeping_cancellation() -> Iterator[None]:
             raise
     if task.cancelling() > before:
         raise asyncio.CancelledError
+
+
+@contextlib.contextmanager
+def reporting_alerts() -> Iterator[None]:
+    """With TLS 1.3, a server refuses a client's certificate after the handshake, where httpx does not convert the error."""
+    try:
+        yield
+    except ssl.SSLError as cause:
+        raise httpx.ReadError(str(cause)) from cause

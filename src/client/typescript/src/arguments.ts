@@ -16,13 +16,15 @@ const TYPES: Record<string, string> = {
 }
 
 export function checked<Options>(options: Options): Options {
-  if (typeof options !== "object" || options === null || Array.isArray(options) || options instanceof AbortSignal) {
+  if (options === null) return {} as Options
+  if (typeof options !== "object" || Array.isArray(options) || options instanceof AbortSignal) {
     throw new TypeError(`the options must be an object with named fields, not ${kindOf(options)}`)
   }
   for (const [name, value] of Object.entries(options)) {
     const type = TYPES[name]
+    const isBeginning = name === "offset" && value === -1
     // An option may be turned off with any falsy value, as in `isEnabled && save`.
-    if (type && value && typeof value !== type) throw new TypeError(`${name} must be a ${type}, not ${kindOf(value)}`)
+    if (type && value && !isBeginning && typeof value !== type) throw new TypeError(`${name} must be a ${type}, not ${kindOf(value)}`)
   }
   return options
 }

@@ -123,14 +123,18 @@ export function closedError(name: string, abandoned: boolean, refusal?: WeirErro
   return new WeirError("stream-closed", message, { status: 409, headers, isOutcomeUnknown, abandoned })
 }
 
-/** Awaits work for a page. Express, Fastify and Koa send an error's status, and the page would take Weir's 401 or 403 for its own. */
+/** Awaits work for a page. Express, Fastify and Koa send an error's status, and the page would take Weir's 401 for its own, or a stranger's 200 for a success. */
 export async function forPage<T>(work: Promise<T>): Promise<T> {
   try {
     return await work
   } catch (cause) {
-    if (!(cause instanceof WeirError) || ![401, 403].includes(cause.status)) throw cause
+    if (!(cause instanceof WeirError) || !misleadsPage(cause)) throw cause
     throw new WeirError(cause.type, cause.message, { status: 500, isOutcomeUnknown: cause.isOutcomeUnknown, cause })
   }
+}
+
+function misleadsPage({ status, type }: WeirError): boolean {
+  return [401, 403].includes(status) || type === "producer-forbidden" || (status > 0 && status < 400)
 }
 
 export function hasType(error: unknown, ...types: string[]): error is WeirError {

@@ -8,6 +8,7 @@ from typing import Protocol, TypeVar
 
 from .._connection import Connection, log
 from .._django import own_thread
+from .._runner import is_background
 from .._tasks import cancel_tasks, start_task, tasks_of
 from .._writers import Writers
 
@@ -82,7 +83,8 @@ async def wait_at_most(seconds: float, waits: list[Coroutine[object, None, objec
 async def call(callback: Callable[[T], object], argument: T) -> None:
     result = callback(argument)
     if inspect.isawaitable(result):
-        async with own_thread():
+        # A blocking client's callback has a thread already.
+        async with contextlib.nullcontext() if is_background(asyncio.get_running_loop()) else own_thread():
             await result
 
 

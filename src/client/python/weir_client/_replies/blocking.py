@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar, Unpack
 
+from .._django import release_request_connections
 from .._runner import Runner, call_in_thread
 from .._tasks import start_task
 from .api import AsyncReplies, begin, check_generate, worker_draft, write
@@ -123,6 +124,7 @@ class Replies:
         """As a method, it keeps the client running."""
         runner.check()
         check_reader()
+        release_request_connections()
         if isinstance(response, RelayedResponse):
             yield from response.blocking_body(runner.threads.new_latch)
         else:

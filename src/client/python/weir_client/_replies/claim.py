@@ -149,8 +149,10 @@ def taken_error(name: str) -> WeirError:
     )
 
 
-async def claim_quickly(backend: Backend, first: object, options: ClaimOptions) -> AsyncWriter | EarlyEnd:
-    """Like `claim`, but raises `unavailable` once Weir is silent."""
+async def claim_quickly(
+    backend: Backend, first: object, options: ClaimOptions, ended: asyncio.Event
+) -> AsyncWriter | EarlyEnd:
+    """Like `claim`, but raises `unavailable` once Weir is silent. The reply then goes on unstored, until `ended`."""
     given_up = asyncio.Event()
     claimed = start_task(claim(backend, first, options, partial(open_at_any_node, given_up=given_up)), backend)
     try:
@@ -160,7 +162,7 @@ async def claim_quickly(backend: Backend, first: object, options: ClaimOptions) 
         backend.hedged.discard(options.name)
     if claimed.done():
         return claimed.result()
-    start_task(withdraw_later(backend, options.name, claimed), backend)
+    start_task(withdraw_later(backend, options.name, claimed, ended), backend)
     raise WeirError(f"{options.name} is not stored: Weir did not create the stream in time", "unavailable")
 
 
@@ -176,10 +178,14 @@ async def wait_while_served(connection: Connection, task: asyncio.Task[object]) 
             return
 
 
-async def withdraw_later(backend: Backend, name: str, claimed: asyncio.Task[AsyncWriter | EarlyEnd]) -> None:
+async def withdraw_later(
+    backend: Backend, name: str, claimed: asyncio.Task[AsyncWriter | EarlyEnd], ended: asyncio.Event
+) -> None:
     """Cancelling would not undo a create that is on its way, and only the claim shows that the stream is no other request's."""
     with contextlib.suppress(WeirError):
         if isinstance(writer := await claimed, AsyncWriter):
+            # Until then, another process may stop the reply by closing this stream.
+            await ended.wait()
             await withdraw(backend, name, writer)
 
 

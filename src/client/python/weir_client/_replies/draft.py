@@ -7,6 +7,7 @@ from contextvars import Context, copy_context
 from dataclasses import dataclass, replace
 from functools import partial
 
+from .._connection import log
 from .._errors import MISSING, WeirError, closed_error, is_transient
 from .._messages import encode_json, join
 from .._streams import Batch, append
@@ -177,8 +178,9 @@ class Draft:
 
     async def _claim(self) -> None:
         on_unstored = self.options.on_unstored
+        begin = partial(claim_quickly, ended=self.done) if on_unstored else claim
         try:
-            claimed = await (claim_quickly if on_unstored else claim)(self.backend, self._format.claim, self.options)
+            claimed = await begin(self.backend, self._format.claim, self.options)
         except WeirError as error:
             if not on_unstored or not is_transient(error):
                 raise
@@ -222,7 +224,8 @@ class Draft:
             await report(failure, self.options.on_error)
         try:
             await self._store(self._last_batch(state))
-        except WeirError as error:
+        except Exception as cause:  # noqa: BLE001 (it is reported)
+            error = as_weir_error(cause)
             await self._reporting(self._end_as_stored(error, model_end))
             await self._call_on_finish(state_after(error), is_stored=False)
             return state_after(error)
@@ -245,7 +248,12 @@ class Draft:
         if not self._on_finish_task:
             outcome = Outcome(batch=self._in_memory(state), state=state, is_stored=is_stored)
             self._on_finish_task = self._context.run(start_task, self._reporting(call(on_finish, outcome)))
+            self._on_finish_task.add_done_callback(self._log_if_cancelled)
         await asyncio.wait([self._on_finish_task])
+
+    def _log_if_cancelled(self, task: asyncio.Task[None]) -> None:
+        if task.cancelled():
+            log.error("on_finish of %s was cancelled: await replies.drain() before the event loop ends", self.name)
 
     async def _reporting(self, work: Awaitable[None]) -> None:
         try:
@@ -273,13 +281,14 @@ class Draft:
     async def _end_as_stored(self, error: WeirError, model_end: EndState) -> None:
         """After a failure of the writer, only Weir knows what the reply has, and how it has ended."""
         state, on_end = state_after(error), self.options.on_end
+        final_state = model_end if is_transient(error) or error.abandoned else state
         if self._page and is_transient(error):
             self._page.fail(error)
         elif self._page:
             self._page.read_stored()
         if state == "failed":
             # What follows may take as long again as Weir has been down.
-            await self._call_on_finish(model_end if is_transient(error) else state, is_stored=False)
+            await self._call_on_finish(final_state, is_stored=False)
             # An application with `on_unstored` expects `on_end` to get replies that are not stored.
             if on_end and self.options.on_unstored and is_transient(error):
                 await self._reporting(call(on_end, self._in_memory(model_end)))
@@ -291,7 +300,7 @@ class Draft:
         if not on_end and (not self.options.on_finish or self._on_finish_task):
             return
         batch = await read_claimed(self.backend.connection, self.name, self.incarnation or "")
-        await self._call_on_finish(state, is_stored=batch is not None and len(batch.messages) == len(self._kept))
+        await self._call_on_finish(final_state, is_stored=batch is not None and len(batch.messages) == len(self._kept))
         if on_end and batch:
             await call(on_end, batch)
 
@@ -322,6 +331,15 @@ class Draft:
         if self._mark_watch:
             self._mark_watch.cancel()
         self.done.set()
+
+
+def as_weir_error(cause: Exception) -> WeirError:
+    """A writer also fails with what the application's token or TLS settings cause."""
+    if isinstance(cause, WeirError):
+        return cause
+    error = WeirError(f"the reply cannot be stored: {cause!r}")
+    error.__cause__ = cause
+    return error
 
 
 def state_after(error: WeirError) -> EndState:

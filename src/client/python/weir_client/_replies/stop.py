@@ -29,7 +29,7 @@ async def stop(backend: Backend, name: str, leaves_mark: bool) -> None:
 
 
 async def until_marked(connection: Connection, name: str) -> None:
-    """Returns when another process has stopped a reply that has no stream, which it does by leaving a mark."""
+    """Returns when another process has stopped an unstored reply: it leaves a mark, or closes the stream of a late claim."""
     while True:
         await asyncio.sleep(MARK_POLL_SECONDS)
         with contextlib.suppress(WeirError):

@@ -1,4 +1,5 @@
 // Turns a reply's stream into what the AI SDK reads.
+import { forPage } from "../errors.ts"
 import { readUIMessageStream, type UIMessage, type UIMessageChunk } from "ai"
 import type { ReplyBatch as Batch, ReplyState } from "../replies/format.ts"
 import { readStored } from "../replies/stored.ts"
@@ -158,7 +159,7 @@ export async function readReply<Message extends UIMessage = UIMessage>(
   name: string,
   { signal }: { signal?: AbortSignal } = {},
 ): Promise<Reply<Message> | undefined> {
-  const batch = await readStored<UIMessageChunk>(weir, name, signal)
+  const batch = await forPage(readStored<UIMessageChunk>(weir, name, signal))
   return batch && replyOf(name, batch)
 }
 

@@ -8,6 +8,7 @@ import { abortable, onAbort } from "../time.ts"
 
 /** A backend may work for a while before it begins a reply, or wait for Weir to stop one. */
 const REQUEST_MS = 65_000
+const LEAVE_UNSTORED_MS = 1000
 const MIN_PAUSE_MS = 250
 const MAX_PAUSE_MS = 5000
 /** A proxy sends these also if the backend has got the request. */
@@ -36,7 +37,7 @@ export interface PageReply {
   readonly state: PageState
   /** The last state. Rejects with a `ReplyError` if the backend refuses a request, and with the error of a callback that throws. */
   readonly ended: Promise<EndState | "closed">
-  /** Ends the reply in all tabs, and aborts its model. Rejects if the backend does not confirm that. */
+  /** Ends the reply in all tabs, and aborts its model. Rejects unless the backend confirms that with 204. */
   stop(): Promise<void>
   /** Leaves the reply, which goes on without this page. No callback is called afterwards. */
   close(): void
@@ -80,14 +81,17 @@ export class FollowedReply<Event> implements PageReply {
   }
 
   readonly stop = async (): Promise<void> => {
-    // Only its connection reaches a reply that is not stored.
-    if (this.#last?.incarnation === UNSTORED) {
-      this.#isStopped = !this.#closed.signal.aborted
-      return this.#closed.abort()
-    }
+    // While Weir is down, the request stops an unstored reply only if it reaches that reply's backend. Leaving it does too.
+    if (this.#last?.incarnation === UNSTORED) setTimeout(this.#leaveAsStopped, LEAVE_UNSTORED_MS)
     const request = await this.#request("DELETE", AbortSignal.timeout(REQUEST_MS))
     const response = await fetch(request)
-    if (!response.ok || (await isWebPage(response))) throw await refusal(request, response)
+    // A login route may respond with any other success.
+    if (response.status !== 204) throw await refusal(request, response)
+  }
+
+  readonly #leaveAsStopped = (): void => {
+    this.#isStopped ||= !this.#closed.signal.aborted
+    this.#closed.abort()
   }
 
   readonly close = (): void => this.#closed.abort()
@@ -216,7 +220,7 @@ async function isWebPage(response: Response): Promise<boolean> {
 async function refusal({ method, url }: Request, response: Response): Promise<ReplyError> {
   const { ok, status } = response
   const what = `${method} ${new URL(url).pathname}`
-  if (ok) return new ReplyError(`${what} has got ${response.headers.get("content-type")}, which is not the response of a reply's route`, status)
+  if (ok) return new ReplyError(`${what} has got ${status} with ${response.headers.get("content-type")}, which is not the response of a reply's route`, status)
   const body = await unlessSilent(response.text(), SILENCE_MS).catch(() => "")
   return new ReplyError(`${what} was refused with status ${status}`, status, body)
 }

@@ -114,8 +114,8 @@ function takenError(name: string, cause: unknown): WeirError {
   return new WeirError("stream-exists", `${name} is taken: each reply needs a new name`, { status: 409, cause })
 }
 
-/** Like `claim`, but fails with `unavailable` once Weir is silent. */
-export async function claimQuickly(weir: Weir, first: unknown, options: ClaimOptions): Promise<Outbox | EarlyEnd> {
+/** Like `claim`, but fails with `unavailable` once Weir is silent. The reply then goes on unstored, until `ended`. */
+export async function claimQuickly(weir: Weir, first: unknown, options: ClaimOptions, ended: Promise<void>): Promise<Outbox | EarlyEnd> {
   const { name } = options
   const hedged = hedgedNames.get(weir) ?? new Set()
   hedgedNames.set(weir, hedged)
@@ -126,7 +126,8 @@ export async function claimQuickly(weir: Weir, first: unknown, options: ClaimOpt
   hedged.delete(name)
   if (isSettled) return claimed
   // An abort would not undo a create that is on its way, and only the claim shows that the stream is no other request's.
-  claimed.then((outbox) => (typeof outbox === "string" ? undefined : withdraw(weir, name, outbox))).catch(() => {})
+  // The stream stays while the model runs, as another process may stop the reply by closing it.
+  Promise.all([claimed, ended]).then(([outbox]) => (typeof outbox === "string" ? undefined : withdraw(weir, name, outbox))).catch(() => {})
   throw new WeirError("unavailable", `${name} is not stored: Weir did not create the stream in time`)
 }
 

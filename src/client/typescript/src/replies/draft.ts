@@ -166,8 +166,9 @@ export class Draft<Message> {
 
   async #claim(): Promise<void> {
     const { name, onUnstored, requestSignal } = this.#options
+    const first = this.#format.claim
     try {
-      const claimed = await (onUnstored ? claimQuickly : claim)(this.#weir, this.#format.claim, this.#options)
+      const claimed = await (onUnstored ? claimQuickly(this.#weir, first, this.#options, this.done) : claim(this.#weir, first, this.#options))
       if (typeof claimed === "string") return this.#endEarly(claimed, closedError(name, claimed === "interrupted"))
       this.#outbox = claimed
       onAbort(claimed.signal, () => this.#model.abort(asAbortError(claimed.signal.reason)))
@@ -234,19 +235,21 @@ export class Draft<Message> {
   async #endAsStored(error: unknown, modelEnd: EndState): Promise<void> {
     const { name, onEnd, onFinish, onUnstored } = this.#options
     const state = stateAfter(error)
+    const isAbandoned = hasType(error, "stream-closed") && error.abandoned
+    const finalState = isTransient(error) || isAbandoned ? modelEnd : state
     if (isTransient(error)) this.#page?.fail(error)
     else this.#page?.readStored()
     // What follows may take as long again as Weir has been down.
-    if (state === "failed") await this.#callOnFinish(isTransient(error) ? modelEnd : state, false)
+    if (state === "failed") await this.#callOnFinish(finalState, false)
     // An application with `onUnstored` expects `onEnd` to get replies that are not stored.
     const endsUnstored = onUnstored && isTransient(error)
     if (endsUnstored) await Promise.resolve(this.#inMemory(modelEnd)).then(onEnd).catch(this.#onError)
     if (state === "failed") await this.#closeAsFailed(error)
     // Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
-    if (hasType(error, "stream-closed") && error.abandoned) void this.#onError(error)
+    if (isAbandoned) void this.#onError(error)
     if (endsUnstored || !(onEnd || (onFinish && state !== "failed"))) return
     const batch = await readClaimed<Message>(this.#weir, name, this.incarnation ?? "")
-    await this.#callOnFinish(state, batch?.messages.length === this.#kept?.length)
+    await this.#callOnFinish(finalState, batch?.messages.length === this.#kept?.length)
     if (batch) await onEnd?.(batch)
   }
 

@@ -1,5 +1,4 @@
 // How a reply of any JSON events is stored and sent.
-import { kindOf } from "../arguments.ts"
 import { WeirError } from "../errors.ts"
 import { encodeJson } from "../messages.ts"
 import { END } from "./event-id.ts"
@@ -11,8 +10,6 @@ const MARK = "weir-reply"
 const STORED_STATES: unknown[] = ["complete", "failed", "interrupted"]
 /** How soon an `EventSource` reconnects. Its own default is 3 s. */
 const RETRY_MS = 500
-/** JSON turns these into `{}`. */
-const OPAQUE_CLASSES = [Error, Map, Set, Promise]
 
 export const EVENTS: Format<unknown> = {
   claim: { [MARK]: "begin" },
@@ -20,14 +17,17 @@ export const EVENTS: Format<unknown> = {
 }
 
 export function messageOf(event: unknown): WithJson<unknown> {
-  const plain = withJson(event)
-  if (plain.json.includes("{}")) JSON.stringify(event, refuseOpaque)
-  return plain.json.includes(`"${MARK}"`) ? withJson({ [MARK]: "event", event }) : plain
+  let plain = withJson(event)
+  if (plain.json.includes("{}")) plain = withJson(JSON.parse(JSON.stringify(event, withContent)))
+  return plain.json.includes(`"${MARK}"`) ? withJson({ [MARK]: "event", event: JSON.parse(plain.json) }) : plain
 }
 
-function refuseOpaque(_: string, value: unknown): unknown {
-  if (OPAQUE_CLASSES.some((opaque) => value instanceof opaque)) throw new TypeError(`an event must consist of JSON values, but has ${kindOf(value)}`)
-  return value
+/** JSON would turn each of these into `{}`. */
+function withContent(_: string, value: unknown): unknown {
+  if (value instanceof Promise) throw new TypeError("an event has a Promise: await it")
+  if (value instanceof Error && Object.keys(value).length === 0) return { name: value.name, message: value.message }
+  if (value instanceof Map) return Object.fromEntries(value)
+  return value instanceof Set ? [...value] : value
 }
 
 function markOf(message: unknown): unknown {

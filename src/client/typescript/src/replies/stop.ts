@@ -18,7 +18,7 @@ export async function stop(weir: Weir, name: string, { leavesMark, signal }: { l
   if (!existed && leavesMark) await leaveStopMark(weir, name, signal)
 }
 
-/** Resolves when another process has stopped a reply that has no stream, which it does by leaving a mark. */
+/** Resolves when another process has stopped an unstored reply: it leaves a mark, or closes the stream of a late claim. */
 export async function untilMarked(weir: Weir, name: string, signal: AbortSignal): Promise<void> {
   for (;;) {
     await sleep(MARK_POLL_MS, signal)
