@@ -109,6 +109,52 @@ for (const { title, web, worker } of RECIPES) {
   })
 }
 
+test("Gunicorn stops listening and drains although a page keeps reading", async (context) => {
+  const [old, next] = await Promise.all([startProgram(gunicorn, PORT), startProgram(gunicorn, NEXT_PORT)])
+  context.after(() => Promise.all([old.kill(), next.kill()]))
+  const id = randomUUID()
+  const page = show(ask, `http://127.0.0.1:${PORT}/replies/${id}`, words(5000))
+  await page.grows()
+  old.signal("SIGTERM", { withChildren: false })
+  const isRefused = (error) => error.cause?.code === "ECONNREFUSED"
+  await until(() => fetch(`http://127.0.0.1:${PORT}/`, { signal: AbortSignal.timeout(500) }).then(() => false, isRefused))
+  await fetch(`http://127.0.0.1:${NEXT_PORT}/replies/${id}`, { method: "DELETE" })
+  await old.ended
+  page.reply.close()
+  assert.equal(savedByDjango(id).length, 1)
+})
+
+test("a repeated job saves what the first attempt has stored", async (context) => {
+  const { Weir } = await import(join(home, "node_modules/weir-client/dist/index.js"))
+  const { replies } = new Weir({ nodes: variables.NODE_URLS })
+  const [inNode, inDjango] = [randomUUID(), randomUUID()]
+  for (const id of [inNode, inDjango]) {
+    await replies.reserve(`replies/${id}`)
+    await replies.write(`replies/${id}`, () => [{ text: "a" }])
+  }
+  const [worker, other] = await Promise.all([startProgram(bullmq), startProgram(celery)])
+  context.after(() => Promise.all([worker.kill(), other.kill()]))
+  const { Queue } = createRequire(join(recipes, "package.json"))("bullmq")
+  const queue = new Queue("questions", { connection: { url: variables.REDIS_URL } })
+  await queue.add("answer", { name: `replies/${inNode}`, question: "b" })
+  await queue.close()
+  await worker.prints(new RegExp(`Saved replies/${inNode} as complete, with 1 events`))
+  const repeat = `from project.tasks import answer; answer.delay(name='replies/${inDjango}', question='b')`
+  await start(`cd recipes\n${setUp}\npython -c "${repeat}"`, variables).ended
+  await eventually(() => assert.deepEqual(savedByDjango(inDjango), ["complete"]))
+})
+
+test("with Django, a worker's thread saves its reply after the main thread has ended", async () => {
+  const id = randomUUID()
+  const job = `weir.replies.write(name, lambda: run_model('a b c'), on_finish=lambda reply: save(name, reply))`
+  const code = `import django, threading; django.setup(); from project.blocking_views import *; name = 'replies/${id}'
+weir.replies.reserve(name); threading.Thread(target=lambda: print('ended as', ${job})).start()`
+  const program = start(`cd recipes\n${setUp}\npython -c "${code}"`, variables)
+  await program.ended
+  assert.match(program.output, /ended as complete/)
+  assert.deepEqual(savedByDjango(id), ["complete"])
+})
+
 test("React shows a reply once, although its strict mode runs each effect twice", async (context) => {
   const backend = await startProgram(express, PORT)
   context.after(() => backend.kill())

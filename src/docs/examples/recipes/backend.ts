@@ -1,7 +1,7 @@
 // What the TypeScript recipes share: a client, and stand-ins for your model, your database and your static files.
 import { readFileSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
-import { Weir, type FinishedReply } from "weir-client"
+import { Weir, type Reply } from "weir-client"
 
 export const weir = new Weir({ nodes: (process.env.NODE_URLS ?? "http://127.0.0.1:4437").split(","), token: process.env.WEIR_TOKEN })
 export const port = Number(process.env.PORT ?? 3000)
@@ -19,6 +19,7 @@ export async function* runModel(question: string, signal: AbortSignal): AsyncGen
   for (const word of question.split(" ")) yield await sleep(100, { text: `${word} ` }, { signal })
 }
 
-export function save(name: string, { events, state }: FinishedReply): void {
+/** A job may be repeated, so a real one inserts the reply unless it is saved already. */
+export async function save(name: string, { events, state }: Reply): Promise<void> {
   console.log(`Saved ${name} as ${state}, with ${events.length} events.`)
 }

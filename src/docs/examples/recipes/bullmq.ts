@@ -1,5 +1,6 @@
 // A worker of BullMQ, which writes the replies that fastify.ts has reserved.
 import { Worker, type Job } from "bullmq"
+import { WeirError } from "weir-client"
 import { runModel, save, weir } from "./backend.ts"
 
 /** Stands for whatever a job does before its model runs. */
@@ -10,7 +11,14 @@ function prepare(question: string): string {
 
 async function answer({ data: { name, question } }: Job<{ name: string; question: string }>): Promise<void> {
   const prompt = prepare(question)
-  await weir.replies.write(name, (signal) => runModel(prompt, signal), { onFinish: (reply) => save(name, reply) })
+  try {
+    await weir.replies.write(name, (signal) => runModel(prompt, signal), { onFinish: (reply) => save(name, reply) })
+  } catch (error) {
+    // An earlier attempt has written the reply, but may have died or failed before it was saved.
+    const earlier = error instanceof WeirError && error.type === "stream-exists" && (await weir.replies.read(name))
+    if (!earlier || earlier.state === "streaming") throw error
+    await save(name, earlier)
+  }
 }
 
 const worker = new Worker("questions", answer, { connection: { url: process.env.REDIS_URL ?? "redis://127.0.0.1:6379" }, concurrency: 100 })

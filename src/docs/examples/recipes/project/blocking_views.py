@@ -10,7 +10,7 @@ from django.conf import settings
 from django.http import HttpRequest, HttpResponse, HttpResponseBase, StreamingHttpResponse
 from django.urls import path
 from django.views import View
-from weir_client import FinishedReply, Weir
+from weir_client import FinishedReply, Reply, Weir
 
 from .models import Answer
 from .pages import PAGES
@@ -25,8 +25,8 @@ def run_model(question: str) -> Iterator[dict[str, str]]:
         yield {"text": f"{word} "}
 
 
-def save(name: str, reply: FinishedReply) -> None:
-    Answer.objects.create(name=name, events=reply.events, state=reply.state)
+def save(name: str, reply: FinishedReply | Reply) -> None:
+    Answer.objects.get_or_create(name=name, defaults={"events": reply.events, "state": reply.state})
 
 
 class ReplyView(View):

@@ -4,6 +4,8 @@ from functools import partial
 from typing import Any
 
 from celery import Celery, Task
+from django.db import DatabaseError
+from weir_client import WeirError
 
 app = Celery("project")
 app.config_from_object("django.conf:settings", namespace="CELERY")
@@ -17,16 +19,29 @@ def prepare(question: str) -> str:
 
 
 class ReplyTask(Task):
-    def on_failure(self, error: Exception, task_id: str, args: list[str], *_: Any) -> None:
+    def on_failure(self, error: Exception, task_id: str, args: list[str], kwargs: dict[str, str], _: Any) -> None:
         from .blocking_views import weir
 
-        weir.replies.fail(args[0])
+        weir.replies.fail(args[0] if args else kwargs["name"])
 
 
-@app.task(base=ReplyTask)
+@app.task(
+    base=ReplyTask,
+    acks_late=True,
+    reject_on_worker_lost=True,
+    autoretry_for=[DatabaseError, WeirError],
+    retry_backoff=5,
+)
 def answer(name: str, question: str) -> None:
     # Celery loads this module before Django's models are ready.
     from .blocking_views import run_model, save, weir
 
     prompt = prepare(question)
-    weir.replies.write(name, lambda: run_model(prompt), on_finish=partial(save, name))
+    try:
+        weir.replies.write(name, lambda: run_model(prompt), on_finish=partial(save, name))
+    except WeirError as error:
+        # An earlier attempt has written the reply, but may have died or failed before it was saved.
+        earlier = weir.replies.read(name) if error.type == "stream-exists" else None
+        if not earlier or earlier.state == "streaming":
+            raise
+        save(name, earlier)
