@@ -211,13 +211,15 @@ await describe("events", () => {
     await until(async () => !(await weir.head(name)))
   })
 
-  test("a model that has ended before its writer timeout is saved as complete", async () => {
-    const [{ client, cut, mend }, name, finished] = [breakable({ retryForMs: 600_000 }), newName(), withResolvers()]
-    await client.replies.begin(name, model(cut, 1), { writerTimeoutSeconds: 2, onFinish: finished.resolve, onError() {} })
-    await until(async () => (await weir.head(name)).closed)
-    mend()
-    assert.deepEqual(await finished.promise, { events: [1], state: "complete", isStored: false })
-  })
+  for (const events of [[], [1]]) {
+    test(`a model of ${events.length} events that has ended before its writer timeout is complete, but not stored`, async () => {
+      const [{ client, cut, mend }, name, finished] = [breakable({ retryForMs: 600_000 }), newName(), withResolvers()]
+      await client.replies.begin(name, model(cut, ...events), { writerTimeoutSeconds: 2, onFinish: finished.resolve, onError() {} })
+      await until(async () => (await weir.head(name)).closed)
+      mend()
+      assert.deepEqual(await finished.promise, { events, state: "complete", isStored: false })
+    })
+  }
 
   test("a model in the same process is aborted when the stop returns", async () => {
     const [name, begun] = [newName(), withResolvers()]
@@ -271,7 +273,7 @@ await describe("events", () => {
   test("an event keeps what JSON would drop", async () => {
     const name = newName()
     await write(name, model({ error: new TypeError("lost"), set: new Set([1]), map: new Map([["a", {}]]) }))
-    assert.deepEqual((await weir.replies.read(name)).events, [{ error: { name: "TypeError", message: "lost" }, set: [1], map: { a: {} } }])
+    assert.deepEqual((await weir.replies.read(name)).events, [{ error: { name: "TypeError" }, set: [1], map: { a: {} } }])
   })
 
   for (const shared of cases) {

@@ -14,6 +14,7 @@ from unittest import mock
 from gateway import Gateway
 from support import NODES, UNHURRIED, UnhurriedCase, new_name, run_program, weir
 from weir_client import AsyncWeir, FinishedReply, Reply, Weir, WeirError
+from weir_client._replies.draft import Draft
 from weir_kit import wait_until
 
 from replies import body_of, drop, model, read_until, user, with_client
@@ -273,11 +274,44 @@ class Outages(EventCase):
 
         gateway, finished = self.enterContext(Gateway(NODES[0])), []
         client = self.enterContext(Weir(gateway.url, **UNHURRIED))
-        self.begin(client, lose_appends, 1, writer_timeout_seconds=2, on_finish=finished.append)
+        self.begin(client, lose_appends, writer_timeout_seconds=2, on_finish=finished.append)
         wait_until(lambda: weir.head(self.name).closed, "the writer timeout")
         gateway.rule = lambda _: None
         wait_until(lambda: finished, "on_finish")
-        self.assertEqual(finished, [FinishedReply(events=[1], state="complete", is_stored=False)])
+        self.assertEqual(finished, [FinishedReply(events=[], state="complete", is_stored=False)])
+
+    def test_write_that_is_cancelled_at_any_turn_leaves_no_model_and_saves_one_that_began(self):
+        async def cancel_after(client, turns):
+            name, began, ended, finished = new_name(), [], [], []
+
+            async def generate():
+                began.append(True)
+                try:
+                    yield await asyncio.Event().wait()
+                finally:
+                    ended.append(True)
+
+            def cancel(left):
+                asyncio.get_running_loop().call_soon(*((cancel, left - 1) if left else (writing.cancel,)))
+
+            async def claim_and_cancel(draft):
+                await claim(draft)
+                cancel(turns)
+
+            await client.replies.reserve(name)
+            claim = Draft.claim
+            with mock.patch.object(Draft, "claim", claim_and_cancel):
+                writing = asyncio.create_task(client.replies.write(name, generate, on_finish=finished.append))
+                await asyncio.wait([writing])
+            await client.replies.drain()
+            self.assertEqual((len(ended), len(finished)), (len(began), 1))
+
+        async def check():
+            async with AsyncWeir(NODES, **UNHURRIED) as client:
+                for turns in range(4):
+                    await cancel_after(client, turns)
+
+        asyncio.run(check())
 
     def test_reply_is_saved_if_its_renewed_token_is_malformed(self):
         def expire():

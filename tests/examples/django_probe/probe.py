@@ -6,6 +6,7 @@ import time
 from contextvars import ContextVar
 from importlib import import_module
 
+from django.db import transaction
 from django.db.backends.signals import connection_created
 from django.dispatch import receiver
 from django.http import JsonResponse
@@ -13,6 +14,7 @@ from django.urls import path
 from project.models import Answer
 
 trace = ContextVar("trace", default="lost")
+question = ContextVar("question")
 opened = []
 callbacks = []
 
@@ -33,8 +35,16 @@ def note_connection(connection, **_):
     opened.append(connection)
 
 
+def ask_slowly(view, request, reply):
+    Answer.objects.create(name=f"question {reply}", events=[], state="asked")
+    question.set(f"question {reply}")
+    response = ask(view, request, reply)
+    time.sleep(0.2)
+    return response
+
+
 def blocking_model(_):
-    Answer.objects.count()
+    Answer.objects.get(name=question.get())
     yield {"text": f"{trace.get()} "}
 
 
@@ -62,6 +72,7 @@ async def async_save(*arguments):
     callbacks.append(trace.get())
 
 
+@transaction.non_atomic_requests
 def report(_):
     return JsonResponse({"open_connections": count_open(), "traced_callbacks": callbacks.count("traced")})
 
@@ -70,4 +81,7 @@ kind = os.environ["VIEWS"]
 views = import_module(f"project.{kind}_views")
 save = views.save
 views.run_model, views.save = {"blocking": (blocking_model, blocking_save), "async": (async_model, async_save)}[kind]
+ask = views.ReplyView.post
+if kind == "blocking":
+    views.ReplyView.post = ask_slowly
 urlpatterns = [*views.urlpatterns, path("report", report)]

@@ -1,5 +1,9 @@
-"""The recipe's settings, with a middleware that is not async, as most projects have one."""
+"""The recipe's settings, with what many projects add: compression, a middleware that is not async, and transactions."""
+
+import os
 
 from project.settings import *
+from project.settings import DATABASES
 
-MIDDLEWARE = ["probe.traced"]
+MIDDLEWARE = ["django.middleware.gzip.GZipMiddleware", "probe.traced"]
+DATABASES["default"]["ATOMIC_REQUESTS"] = os.environ["VIEWS"] == "blocking"

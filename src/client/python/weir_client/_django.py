@@ -8,7 +8,7 @@ which it finds in the context variables of asgiref.
 import asyncio
 import contextlib
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable, Iterator
 from contextvars import Context, ContextVar, copy_context
 from functools import cache
 from typing import Any, TypeVar
@@ -59,18 +59,35 @@ def context_without_request() -> Context | None:
     return context
 
 
-@contextlib.asynccontextmanager
-async def own_thread() -> AsyncIterator[None]:
-    """Gives the async ORM a thread for this block, as a request has one. It needs a `context_without_request`."""
+@contextlib.contextmanager
+def own_thread() -> Iterator[None]:
+    """
+    Gives the async ORM a thread for this block, as a request has one. It needs a `context_without_request`. Unlike asgiref's own
+    block, it does not wait for that thread, where a tool may still run that the model has given up on.
+    """
     sync = asgiref_of_server()
     if not sync:
         yield
         return
-    async with sync.ThreadSensitiveContext():
-        try:
-            yield
-        finally:
-            await sync.sync_to_async(close_connections)()
+    owner = sync.ThreadSensitiveContext()
+    token = sync.SyncToAsync.thread_sensitive_context.set(owner)
+    try:
+        yield
+    finally:
+        sync.SyncToAsync.thread_sensitive_context.reset(token)
+        if executor := sync.SyncToAsync.context_to_thread_executor.pop(owner, None):
+            executor.submit(close_connections)
+            executor.shutdown(wait=False)
+
+
+def on_commit(callback: Callable[[], None]) -> None:
+    """Calls back when other threads can see what this one has written. With `ATOMIC_REQUESTS`, that is after the view."""
+    connections = sys.modules["django.db"].connections.all(initialized_only=True) if is_in_use() else []
+    # The last database has the outermost transaction.
+    if atomic := [connection for connection in connections if connection.in_atomic_block]:
+        atomic[-1].on_commit(callback)
+    else:
+        callback()
 
 
 def is_in_use() -> bool:

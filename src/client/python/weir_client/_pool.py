@@ -18,6 +18,7 @@ import httpx
 
 from ._direct import IDLE_SECONDS, DirectPool, DirectResponse
 from ._http1 import encode_post
+from ._request_log import log_direct_post
 from ._runner import is_background, run_on
 
 Transport = httpx.AsyncBaseTransport
@@ -65,6 +66,7 @@ class PoolingClient(httpx.AsyncClient):
         pool = self._direct_pools.get((url.scheme, host), lambda: DirectPool(url, self._context))
         direct = await pool.send(encode_post(url.raw_path, headers, body), connect_seconds, silence_seconds)
         status, fields, _ = direct.head
+        log_direct_post(url, status)
         is_plain = b"content-encoding" not in fields and b"set-cookie" not in fields
         if is_plain and status == 200 and fields.get(b"content-type") == RESULTS_TYPE.encode():
             return direct

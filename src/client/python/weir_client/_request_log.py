@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterator
 from contextvars import ContextVar
 
+import httpx
+
 _httpx_log = logging.getLogger("httpx")
 _is_own_request = ContextVar("weir_client_request", default=False)
 
@@ -20,6 +22,11 @@ def logged_at_debug() -> Iterator[None]:
         # The garbage collector may close a suspended request in another context.
         with contextlib.suppress(ValueError):
             _is_own_request.reset(token)
+
+
+def log_direct_post(url: httpx.URL, status: int) -> None:
+    """The line that httpx would log for a request that has bypassed it."""
+    _httpx_log.debug('HTTP Request: POST %s "HTTP/1.1 %d"', url, status)
 
 
 def _demote(record: logging.LogRecord) -> bool:

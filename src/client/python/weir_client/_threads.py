@@ -214,6 +214,8 @@ class HubLoop(asyncio.SelectorEventLoop):
                 settle(future.set_result, func(*args))
             except Exception as error:  # noqa: BLE001 (the future raises it)
                 settle(future.set_exception, error)
+            except BaseException as error:  # noqa: BLE001 (gevent's Timeout is one, and the caller would wait for ever)
+                settle(future.set_exception, RuntimeError(f"the function has raised {error!r}"))
 
         # A new connection must not wait for the application, which may be blocked.
         hub = self._gevent.get_hub() if func is socket.getaddrinfo else self._application

@@ -8,7 +8,6 @@ from typing import Protocol, TypeVar
 
 from .._connection import Connection, log
 from .._django import own_thread
-from .._runner import is_background
 from .._tasks import cancel_tasks, start_task, tasks_of
 from .._writers import Writers
 
@@ -63,15 +62,19 @@ class Backend:
                 while tasks := tasks_of(self):
                     await asyncio.wait(tasks)
         except TimeoutError:
-            rest = list(self.drafts)
-            for draft in rest:
-                draft.interrupt()
-            await wait_at_most(GRACE_SECONDS / 2, [draft.done.wait() for draft in rest])
-            await wait_at_most(GRACE_SECONDS / 2, [draft.stop_waiting() for draft in rest])
+            await interrupt(list(self.drafts))
 
     async def cancel(self) -> None:
         await cancel_tasks(self)
         await cancel_tasks(self.resumable)
+
+
+async def interrupt(drafts: list[Running]) -> None:
+    """Waits for `GRACE_SECONDS` at most."""
+    for draft in drafts:
+        draft.interrupt()
+    await wait_at_most(GRACE_SECONDS / 2, [draft.done.wait() for draft in drafts])
+    await wait_at_most(GRACE_SECONDS / 2, [draft.stop_waiting() for draft in drafts])
 
 
 async def wait_at_most(seconds: float, waits: list[Coroutine[object, None, object]]) -> None:
@@ -83,8 +86,7 @@ async def wait_at_most(seconds: float, waits: list[Coroutine[object, None, objec
 async def call(callback: Callable[[T], object], argument: T) -> None:
     result = callback(argument)
     if inspect.isawaitable(result):
-        # A blocking client's callback has a thread already.
-        async with contextlib.nullcontext() if is_background(asyncio.get_running_loop()) else own_thread():
+        with own_thread():
             await result
 
 

@@ -7,10 +7,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar, Unpack
 
-from .._django import release_request_connections
+from .._django import on_commit, release_request_connections
 from .._runner import Runner, call_in_thread
 from .._tasks import start_task
 from .api import AsyncReplies, begin, check_generate, worker_draft, write
+from .backend import interrupt
 from .draft import Draft
 from .format import EndState
 from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions
@@ -48,11 +49,14 @@ class Replies:
     def begin(
         self, name: str, generate: Callable[[], Iterable[object]], **options: Unpack[BeginReplyOptions]
     ) -> BlockingResponse:
-        """The model runs in a thread of its own, with a copy of the caller's context variables."""
+        """The model runs in a thread of its own, with a copy of the caller's context variables. It waits for Django's commit."""
         check_generate(generate)
         runner, replies = self._of_process()
-        start = ThreadModel(runner, generate, self).start_in_thread
-        return self._blocking(runner, runner.run(lambda: begin(replies._backend, name, start, in_threads(options))))
+        committed = runner.threads.new_event()
+        on_commit(committed.set)
+        start = ThreadModel(runner, generate, self, committed).start_in_thread
+        response = runner.run(lambda: begin(replies._backend, name, start, in_threads(options)))
+        return self._blocking(runner, response, committed.set)
 
     def reserve(self, name: str, **options: Unpack[ReserveReplyOptions]) -> None:
         self._run(lambda replies: replies.reserve(name, **options))
@@ -75,8 +79,8 @@ class Replies:
             tasks.append(start_task(write(draft, model.start, errors)))
             tasks[0].add_done_callback(lambda _: model.close())
 
-        async def interrupt() -> None:
-            draft.interrupt()
+        async def end_early() -> None:
+            await interrupt([draft])
             await asyncio.gather(*tasks, return_exceptions=True)
 
         token = _writing.set(draft)
@@ -86,7 +90,7 @@ class Replies:
         except BaseException:
             # After Ctrl-C, or a worker's own signal handler.
             if runner.is_running():
-                runner.run(interrupt)
+                runner.run(end_early)
             raise
         finally:
             _writing.reset(token)
@@ -117,14 +121,18 @@ class Replies:
         runner, replies = self._of_process()
         return runner.run(lambda: work(replies))
 
-    def _blocking(self, runner: Runner, response: Response) -> BlockingResponse:
-        return BlockingResponse(status=response.status, headers=response.headers, body=self._iterate(runner, response))
+    def _blocking(
+        self, runner: Runner, response: Response, on_read: Callable[[], None] = lambda: None
+    ) -> BlockingResponse:
+        body = self._iterate(runner, response, on_read)
+        return BlockingResponse(status=response.status, headers=response.headers, body=body)
 
-    def _iterate(self, runner: Runner, response: Response) -> Generator[bytes, None, None]:
+    def _iterate(self, runner: Runner, response: Response, on_read: Callable[[], None]) -> Generator[bytes, None, None]:
         """As a method, it keeps the client running."""
         runner.check()
         check_reader()
         release_request_connections()
+        on_read()
         if isinstance(response, RelayedResponse):
             yield from response.blocking_body(runner.threads.new_latch)
         else:

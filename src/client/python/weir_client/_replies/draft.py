@@ -67,6 +67,7 @@ class Draft:
         self._loop: asyncio.AbstractEventLoop | None = None
         # The context of the reply's task, once that has started.
         self._context: Context | None = None
+        self._has_run = False
         self._on_finish_task: asyncio.Task[None] | None = None
         self._mark_watch: asyncio.Task[None] | None = None
 
@@ -139,7 +140,7 @@ class Draft:
         """Ends the reply after its model. The task passes all errors to `on_error`."""
         self._context = copy_context()
         task = start_task(self._run(model), self.backend)
-        task.add_done_callback(self._on_done)
+        task.add_done_callback(partial(self._on_done, model))
         return task
 
     async def withdraw(self) -> None:
@@ -206,9 +207,12 @@ class Draft:
             self._aborted.set()
 
     async def _run(self, model: RunningModel | None) -> EndState:
+        self._has_run = True
         try:
             return await self._end(model)
-        except asyncio.CancelledError:
+        except GeneratorExit:
+            raise
+        except BaseException:
             self._abort()
             # The loop may end with this task.
             await wait_at_most(GRACE_SECONDS, [self._call_on_finish(self._model_end or "interrupted", is_stored=False)])
@@ -289,18 +293,23 @@ class Draft:
         if state == "failed":
             # What follows may take as long again as Weir has been down.
             await self._call_on_finish(final_state, is_stored=False)
+        try:
+            if state == "failed":
+                await self._close_as_failed(error)
+            # Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
+            if error.abandoned:
+                await report(error, self.options.on_error)
+            if not on_end and (not self.options.on_finish or self._on_finish_task):
+                return
+            batch = await read_claimed(self.backend.connection, self.name, self.incarnation or "")
+        except WeirError as failure:
+            await self._call_on_finish(final_state, is_stored=False)
             # An application with `on_unstored` expects `on_end` to get replies that are not stored.
-            if on_end and self.options.on_unstored and is_transient(error):
-                await self._reporting(call(on_end, self._in_memory(model_end)))
-                on_end = None
-            await self._close_as_failed(error)
-        # Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
-        if error.abandoned:
-            await report(error, self.options.on_error)
-        if not on_end and (not self.options.on_finish or self._on_finish_task):
-            return
-        batch = await read_claimed(self.backend.connection, self.name, self.incarnation or "")
-        await self._call_on_finish(final_state, is_stored=batch is not None and len(batch.messages) == len(self._kept))
+            if on_end and self.options.on_unstored and is_transient(failure):
+                await self._reporting(call(on_end, self._in_memory(final_state)))
+            raise
+        has_all = batch is not None and len(batch.messages) == len(self._kept)
+        await self._call_on_finish(final_state, is_stored=has_all and final_state == state)
         if on_end and batch:
             await call(on_end, batch)
 
@@ -321,10 +330,19 @@ class Draft:
         if is_over_quota:
             await until_closed(connection, name)
 
-    def _on_done(self, task: asyncio.Task[EndState]) -> None:
+    def _on_done(self, model: RunningModel | None, task: asyncio.Task[EndState]) -> None:
         if task.cancelled() or task.exception():
             self.abandon()
+        if not self._has_run:
+            start_task(self._wind_down(model), self.backend)
         self._finish()
+
+    async def _wind_down(self, model: RunningModel | None) -> None:
+        """Stands in for a task that was cancelled before its first step."""
+        self._aborted.set()
+        if model:
+            await model.end()
+        await self._call_on_finish("interrupted", is_stored=False)
 
     def _finish(self) -> None:
         self.backend.drafts.discard(self)
@@ -345,7 +363,7 @@ def as_weir_error(cause: Exception) -> WeirError:
 def state_after(error: WeirError) -> EndState:
     if error.type == "stream-closed":
         return "interrupted" if error.abandoned else "stopped"
-    return "interrupted" if error.type in MISSING else "failed"
+    return "interrupted" if error.type in MISSING | {"incarnation-mismatch"} else "failed"
 
 
 async def detached(draft: Draft, begin: Callable[[], Awaitable[Response]]) -> Response:

@@ -91,7 +91,7 @@ class Model:
 
     async def _run(self, generate: Generate) -> Exception | None:
         try:
-            async with own_thread():
+            with own_thread():
                 items = await start(generate)
                 self._has_begun.set_result(None)
                 try:

@@ -62,8 +62,8 @@ class Relay:
         self._plan_comment()
         opening = self._view.opening
         body = await self._buffer.body(opening, self._leave)
-        # Middleware that compresses would hold the events back.
-        headers = {**self._view.headers, "cache-control": "no-cache, no-transform"}
+        # Middleware that compresses would hold the events back. That of Django skips only a response with an encoding.
+        headers = {**self._view.headers, "cache-control": "no-cache, no-transform", "content-encoding": "identity"}
         blocking_body = partial(self._buffer.blocking_body, opening)
         return RelayedResponse(status=200, headers=headers, body=body, blocking_body=blocking_body)
 

@@ -241,15 +241,19 @@ export class Draft<Message> {
     else this.#page?.readStored()
     // What follows may take as long again as Weir has been down.
     if (state === "failed") await this.#callOnFinish(finalState, false)
-    // An application with `onUnstored` expects `onEnd` to get replies that are not stored.
-    const endsUnstored = onUnstored && isTransient(error)
-    if (endsUnstored) await Promise.resolve(this.#inMemory(modelEnd)).then(onEnd).catch(this.#onError)
-    if (state === "failed") await this.#closeAsFailed(error)
-    // Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
-    if (isAbandoned) void this.#onError(error)
-    if (endsUnstored || !(onEnd || (onFinish && state !== "failed"))) return
-    const batch = await readClaimed<Message>(this.#weir, name, this.incarnation ?? "")
-    await this.#callOnFinish(finalState, batch?.messages.length === this.#kept?.length)
+    let batch: ReplyBatch<Message> | undefined
+    try {
+      if (state === "failed") await this.#closeAsFailed(error)
+      // Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
+      if (isAbandoned) void this.#onError(error)
+      if (onEnd || (onFinish && state !== "failed")) batch = await readClaimed<Message>(this.#weir, name, this.incarnation ?? "")
+    } catch (failure) {
+      await this.#callOnFinish(finalState, false)
+      // An application with `onUnstored` expects `onEnd` to get replies that are not stored.
+      if (onUnstored && isTransient(failure)) await Promise.resolve(this.#inMemory(finalState)).then(onEnd).catch(this.#onError)
+      throw failure
+    }
+    await this.#callOnFinish(finalState, finalState === state && batch?.messages.length === this.#kept?.length)
     if (batch) await onEnd?.(batch)
   }
 
@@ -278,7 +282,7 @@ export class Draft<Message> {
 
 function stateAfter(error: unknown): EndState {
   if (hasType(error, "stream-closed")) return error.abandoned ? "interrupted" : "stopped"
-  return isMissing(error) ? "interrupted" : "failed"
+  return isMissing(error) || hasType(error, "incarnation-mismatch") ? "interrupted" : "failed"
 }
 
 /** A provider's `fetch` rejects with the signal's reason, which SDKs take for a failure under any other name. */

@@ -1,6 +1,7 @@
 // How a reply of any JSON events is stored and sent.
 import { WeirError } from "../errors.ts"
 import { encodeJson } from "../messages.ts"
+import { warnOnce } from "../warn.ts"
 import { END } from "./event-id.ts"
 import { reporter, withJson, type EndState, type Format, type ReplyBatch, type ReplyState, type View, type WithJson } from "./format.ts"
 import type { PageEventOptions } from "./options.ts"
@@ -25,7 +26,10 @@ export function messageOf(event: unknown): WithJson<unknown> {
 /** JSON would turn each of these into `{}`. */
 function withContent(_: string, value: unknown): unknown {
   if (value instanceof Promise) throw new TypeError("an event has a Promise: await it")
-  if (value instanceof Error && Object.keys(value).length === 0) return { name: value.name, message: value.message }
+  if (value instanceof Error && Object.keys(value).length === 0) {
+    warnOnce("an event has an Error, of which a page gets only the name: its message may have secrets. Yield a text of your own.")
+    return { name: value.name }
+  }
   if (value instanceof Map) return Object.fromEntries(value)
   return value instanceof Set ? [...value] : value
 }
