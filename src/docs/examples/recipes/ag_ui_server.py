@@ -48,7 +48,7 @@ def run_agent(run: RunAgentInput) -> AsyncIterator[BaseEvent]:
 @asynccontextmanager
 async def lifespan(_: FastAPI) -> AsyncIterator[None]:
     yield
-    await weir.replies.drain(timeout=25)
+    await weir.replies.drain(timeout=20)
 
 
 app = FastAPI(lifespan=lifespan, openapi_url=None)

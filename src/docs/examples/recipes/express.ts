@@ -1,4 +1,6 @@
 // Replies with Express. The model runs in this process.
+import { once } from "node:events"
+import { setTimeout as sleep } from "node:timers/promises"
 import express from "express"
 import { sendResponse } from "weir-client"
 import { page, pageScript, port, replyName, runModel, save, weir } from "./backend.ts"
@@ -27,7 +29,8 @@ app.delete("/replies/:id", async (req, res) => {
 const server = app.listen(port, "127.0.0.1", () => console.log(`Running on http://127.0.0.1:${port}`))
 
 process.on("SIGTERM", async () => {
-  server.close()
-  await weir.replies.drain({ timeoutMs: 25_000 })
+  // A request that is under way may still begin a reply.
+  await Promise.race([once(server.close(), "close"), sleep(5000)])
+  await weir.replies.drain({ timeoutMs: 20_000 })
   process.exit()
 })

@@ -16,5 +16,5 @@ async def application(scope: Any, receive: Any, send: Any) -> None:
     await receive()
     await send({"type": "lifespan.startup.complete"})
     await receive()
-    await weir.replies.drain(timeout=25)
+    await weir.replies.drain(timeout=20)
     await send({"type": "lifespan.shutdown.complete"})

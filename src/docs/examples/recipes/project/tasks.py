@@ -30,7 +30,7 @@ class ReplyTask(Task):
     acks_late=True,
     reject_on_worker_lost=True,
     autoretry_for=[DatabaseError, WeirError],
-    retry_backoff=5,
+    default_retry_delay=30,
 )
 def answer(name: str, question: str) -> None:
     # Celery loads this module before Django's models are ready.
