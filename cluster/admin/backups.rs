@@ -9,7 +9,7 @@ use futures_util::future::{self, FutureExt as _, TryFutureExt as _};
 use futures_util::stream::Stream;
 use weir_meta::internal::Command;
 use weir_proto::meta::BackupPoint;
-use weir_protocol::{Fault, Feature};
+use weir_protocol::{Feature, StreamFault};
 use weir_storage::Export;
 
 use super::tier_repair::failed;
@@ -141,7 +141,7 @@ impl Admin {
     }
 }
 
-fn unavailable(group: u64, fault: &Fault) -> AdminError {
+fn unavailable(group: u64, fault: &StreamFault) -> AdminError {
     AdminError::Unavailable(format!("the streams of group {group} cannot be copied now: {fault}"))
 }
 

@@ -301,9 +301,9 @@ impl Admin {
         self.subscriptions
             .rotate_key()
             .await
-            .map_err(|refusal| match refusal.code {
-                Code::NotSupported => AdminError::Impossible(refusal.message),
-                _ => AdminError::Unavailable(refusal.message),
+            .map_err(|refusal| match refusal.code() {
+                Code::NotSupported => AdminError::Impossible(refusal.to_string()),
+                _ => AdminError::Unavailable(refusal.to_string()),
             })
     }
 

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use weir_meta::{MetaState, recoveries};
 use weir_proto::meta::recovered_group::Step;
+use weir_protocol::reason::FaultReason;
 
 use super::{Admin, AdminError};
 use crate::recovery::{RecoveryError, RecoveryReport, RecoveryRequest};
@@ -85,7 +86,7 @@ impl Admin {
     /// the cluster's authentication.
     #[must_use]
     pub fn refusal(&self) -> Option<&'static str> {
-        self.manager.context().standing.refusal()
+        self.manager.context().standing.refusal().map(FaultReason::text)
     }
 
     pub(super) fn recovery_warnings(&self, state: &MetaState) -> Vec<String> {

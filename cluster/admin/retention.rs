@@ -1,18 +1,18 @@
 //! Policies and usage. A prefix is a path without slashes at its ends, or empty for all streams.
 
 use weir_budget::Client;
-use weir_protocol::{Fault, Feature};
+use weir_protocol::{Feature, StreamFault};
 use weir_storage::features::retention::{GroupPolicies, Policy, PolicySet, PolicyState, Usage, UsageQuery};
 
 use super::{Admin, AdminError};
 use crate::limits::MAX_POLICIES;
 use crate::retention::Copies;
 
-impl From<Fault> for AdminError {
-    fn from(fault: Fault) -> Self {
+impl From<StreamFault> for AdminError {
+    fn from(fault: StreamFault) -> Self {
         match fault {
-            Fault::Unsupported(reason) => Self::Impossible(reason.to_owned()),
-            Fault::Unavailable(reason) => Self::Unavailable(reason.to_owned()),
+            StreamFault::Unsupported(_) | StreamFault::TooManyStreams => Self::Impossible(fault.to_string()),
+            StreamFault::Unavailable(reason) => Self::Unavailable(reason.to_string()),
             fault => Self::Unavailable(fault.to_string()),
         }
     }

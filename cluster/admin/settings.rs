@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use weir_meta::internal::Command;
 use weir_proto::meta::Auth;
 use weir_protocol::Feature;
+use weir_protocol::reason::FaultReason;
 
 use super::{Admin, AdminError};
 use crate::control::differences;
@@ -56,7 +57,7 @@ impl Admin {
     #[must_use]
     pub fn auth_refusal(&self) -> Option<&'static str> {
         let lacks_auth = self.manager.context().standing.lacks_auth();
-        lacks_auth.then_some(crate::history::LACKS_AUTH)
+        lacks_auth.then_some(FaultReason::LacksAuth.text())
     }
 
     /// Lets nodes without authentication serve, or takes that back. The cluster requires it again by itself once some node has

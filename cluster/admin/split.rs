@@ -34,6 +34,8 @@ pub struct SplitStatus {
     pub next: Option<u64>,
     /// Why the split in progress cannot go on, or why none can begin although one is wanted.
     pub waiting_for: Option<String>,
+    /// Whether it only waits for replicas that are moving.
+    pub waits_for_moves: bool,
     /// Why the last split was aborted. It is tried again.
     pub failure: Option<String>,
 }
@@ -208,16 +210,16 @@ impl Admin {
             .reconciler
             .next_split(&state, &self.reconciler.survey.latest())
             .unzip();
+        let is_next = has_majority && current.is_none() && matches!(obstacle, Some(None));
+        let waits_for_moves = is_next && first_blocker(&state, Work::Split).is_some();
         let waiting_for = if !has_majority {
             Some("most of the group's replicas do not respond".to_owned())
+        } else if waits_for_moves {
+            Some("replicas are moving".to_owned())
         } else if current.is_some() {
             None
         } else {
-            match obstacle {
-                Some(Some(obstacle)) => Some(obstacle.text),
-                Some(None) if first_blocker(&state, Work::Split).is_some() => Some("replicas are moving".to_owned()),
-                _ => None,
-            }
+            obstacle.flatten().map(|obstacle| obstacle.text)
         };
         let groups = state.groups().len();
         SplitStatus {
@@ -229,6 +231,7 @@ impl Admin {
             current,
             next: next.map(|group| group.0),
             waiting_for,
+            waits_for_moves,
             failure: (!splits.failure.is_empty()).then(|| splits.failure.clone()),
         }
     }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use weir_budget::Client;
 use weir_meta::internal::Command;
 use weir_proto::meta::Claim;
-use weir_protocol::{Fault, Feature, StreamName};
+use weir_protocol::{Feature, StreamFault, StreamName};
 use weir_storage::features::tier::{self, ObjectId, Update};
 
 use super::{Admin, AdminError};
@@ -58,7 +58,7 @@ async fn detached<T: Send + 'static>(
     work: impl Future<Output = Result<T, TierError>> + Send + 'static,
 ) -> Result<T, AdminError> {
     let joined = tokio::spawn(work).await;
-    let result = joined.unwrap_or_else(|error| Err(Fault::Storage(error.to_string()).into()));
+    let result = joined.unwrap_or_else(|error| Err(StreamFault::Storage(error.to_string()).into()));
     result.map_err(|error| failed(group, error))
 }
 

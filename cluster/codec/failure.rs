@@ -3,8 +3,8 @@
 use weir_proto::entry as pb;
 use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{
-    AppendError, CreateError, DeleteError, Fault, HeadError, Incarnation, ListError, Offset, ReadError, Timestamp,
-    TrimError, Unmet,
+    AppendFailure, CreateFailure, DeleteFailure, HeadFailure, Incarnation, Offset, ReadFailure, StreamFault, Timestamp,
+    TrimFailure, Unmet,
 };
 
 use super::{Malformed, content_type, offset};
@@ -51,59 +51,58 @@ const PRESERVED: [FaultReason; 5] = [
     FaultReason::BeingImported,
 ];
 
-/// The text for any other reason.
-const UNAVAILABLE: &str = "the node that serves this stream cannot take requests now";
-
-fn unavailable(why: &str) -> &'static str {
-    let preserved = FaultReason::from_text(why).filter(|reason| PRESERVED.contains(reason));
-    preserved.map_or(UNAVAILABLE, FaultReason::text)
+fn preserved(reason: Option<FaultReason>) -> FaultReason {
+    let preserved = reason.filter(|reason| PRESERVED.contains(reason));
+    preserved.unwrap_or(FaultReason::Remote)
 }
 
 /// Faults have codes from 100 on, for every operation.
-pub(crate) fn fault_to_pb(fault: &Fault) -> pb::Failure {
+pub(crate) fn fault_to_pb(fault: &StreamFault) -> pb::Failure {
     match fault {
-        Fault::Unavailable(why) => with_text(100, unavailable(why)),
-        Fault::Overloaded => failure(101),
-        Fault::OutcomeUnknown => failure(102),
-        Fault::StorageFull => failure(103),
-        Fault::Storage(what) => with_text(104, what),
-        Fault::TooLarge => failure(105),
+        StreamFault::Unavailable(reason) => with_text(100, preserved(Some(*reason)).text()),
+        StreamFault::Overloaded => failure(101),
+        StreamFault::OutcomeUnknown => failure(102),
+        StreamFault::StorageFull => failure(103),
+        StreamFault::Storage(what) => with_text(104, what),
+        StreamFault::TooLarge => failure(105),
         // Older releases take this for a failure of the storage. `a` is never 0.
-        Fault::Damaged { cause, from, resume } => pb::Failure {
+        StreamFault::Damaged { cause, from, resume } => pb::Failure {
             a: from.map_or(1, |from| from.position() + 2),
             b: resume.map_or(0, Offset::position),
             ..with_text(104, cause)
         },
         // The front end decides these. They never reach a group.
-        Fault::LoginNeeded
-        | Fault::Forbidden(_)
-        | Fault::LimitReached { .. }
-        | Fault::QuotaExceeded { .. }
-        | Fault::Unsupported(_) => with_text(100, UNAVAILABLE),
+        StreamFault::LoginNeeded
+        | StreamFault::LoginEnded
+        | StreamFault::Forbidden { .. }
+        | StreamFault::TooManyStreams
+        | StreamFault::LimitReached { .. }
+        | StreamFault::QuotaExceeded { .. }
+        | StreamFault::Unsupported(_) => with_text(100, FaultReason::Remote.text()),
     }
 }
 
-pub(crate) fn fault_from_pb(failure: &pb::Failure) -> Result<Fault, Malformed> {
+pub(crate) fn fault_from_pb(failure: &pb::Failure) -> Result<StreamFault, Malformed> {
     Ok(match failure.code {
-        100 => Fault::Unavailable(unavailable(&failure.text)),
-        101 => Fault::Overloaded,
-        102 => Fault::OutcomeUnknown,
-        103 => Fault::StorageFull,
-        104 if failure.a > 0 => Fault::Damaged {
+        100 => preserved(FaultReason::from_text(&failure.text)).fault(),
+        101 => StreamFault::Overloaded,
+        102 => StreamFault::OutcomeUnknown,
+        103 => StreamFault::StorageFull,
+        104 if failure.a > 0 => StreamFault::Damaged {
             cause: failure.text.clone(),
             from: failure.a.checked_sub(2).and_then(Offset::new),
             resume: if failure.b > 0 { Offset::new(failure.b) } else { None },
         },
-        104 => Fault::Storage(failure.text.clone()),
-        105 => Fault::TooLarge,
+        104 => StreamFault::Storage(failure.text.clone()),
+        105 => StreamFault::TooLarge,
         _ => return Err(Malformed),
     })
 }
 
-impl Failure for CreateError {
+impl Failure for CreateFailure {
     fn to_pb(&self) -> pb::Failure {
         match self {
-            Self::ConfigMismatch(what) => with_text(1, what),
+            Self::ConfigMismatch(what) => with_text(1, what.text()),
             Self::NameHeld => failure(2),
             Self::SourceNotFound => failure(3),
             Self::SourceGone => failure(4),
@@ -121,7 +120,7 @@ impl Failure for CreateError {
 
     fn from_pb(failure: &pb::Failure) -> Result<Self, Malformed> {
         Ok(match failure.code {
-            1 => Mismatch::from_text(&failure.text).map_or(Self::ConfigMismatch("configuration"), Mismatch::error),
+            1 => Self::ConfigMismatch(Mismatch::from_text(&failure.text).unwrap_or(Mismatch::Other("configuration"))),
             2 => Self::NameHeld,
             3 => Self::SourceNotFound,
             4 => Self::SourceGone,
@@ -138,7 +137,7 @@ impl Failure for CreateError {
     }
 }
 
-impl Failure for AppendError {
+impl Failure for AppendFailure {
     fn to_pb(&self) -> pb::Failure {
         match self {
             Self::NotFound => failure(1),
@@ -222,11 +221,11 @@ macro_rules! plain {
     };
 }
 
-plain!(DeleteError: 1 = NotFound, 2 = Gone);
-plain!(HeadError: 1 = NotFound, 2 = Gone);
-plain!(TrimError: 1 = NotFound, 2 = Gone, 3 = OffsetBeyondTail, 4 = OffsetInvalid);
+plain!(DeleteFailure: 1 = NotFound, 2 = Gone);
+plain!(HeadFailure: 1 = NotFound, 2 = Gone);
+plain!(TrimFailure: 1 = NotFound, 2 = Gone, 3 = OffsetBeyondTail, 4 = OffsetInvalid);
 
-impl Failure for ReadError {
+impl Failure for ReadFailure {
     fn to_pb(&self) -> pb::Failure {
         match self {
             Self::NotFound => failure(1),
@@ -252,15 +251,13 @@ impl Failure for ReadError {
     }
 }
 
-impl Failure for ListError {
+impl Failure for StreamFault {
     fn to_pb(&self) -> pb::Failure {
-        match self {
-            Self::Fault(fault) => fault_to_pb(fault),
-        }
+        fault_to_pb(self)
     }
 
     fn from_pb(failure: &pb::Failure) -> Result<Self, Malformed> {
-        fault_from_pb(failure).map(Self::Fault)
+        fault_from_pb(failure)
     }
 }
 
@@ -275,14 +272,8 @@ mod tests {
 
     #[test]
     fn decoded_failures_encode_identically() {
-        for why in [
-            "no leader",
-            UNAVAILABLE,
-            FaultReason::LateFork.text(),
-            FaultReason::UnsettledEnd.text(),
-            "",
-        ] {
-            let first = fault_to_pb(&Fault::Unavailable(why));
+        for why in FaultReason::ALL.iter().chain(&[FaultReason::Other("")]) {
+            let first = fault_to_pb(&why.fault());
             let again = fault_to_pb(&fault_from_pb(&first).unwrap());
             assert_eq!(again, first, "{why:?}");
         }
@@ -296,15 +287,15 @@ mod tests {
             "sequence numbers",
             "another",
         ] {
-            let first = CreateError::ConfigMismatch(what).to_pb();
-            let decoded = CreateError::from_pb(&first).unwrap();
+            let first = with_text(1, what);
+            let decoded = CreateFailure::from_pb(&first).unwrap();
             assert!(what == "another" || decoded.to_pb() == first, "{what:?}");
         }
     }
 
     #[test]
     fn late_fork_fault_survives_round_trip() {
-        let fault = Fault::Unavailable(weir_storage::LATE_FORK);
+        let fault = FaultReason::LateFork.fault();
         assert_eq!(fault_from_pb(&fault_to_pb(&fault)).unwrap(), fault);
     }
 }

@@ -9,9 +9,9 @@ use weir_proto::entry as pb;
 use weir_protocol::import::{Imported, Part};
 use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{
-    Append, AppendError, Appended, ContentType, Create, CreateError, CreateStreamResult, Created, DeleteError,
+    Append, AppendFailure, Appended, ContentType, Create, CreateFailure, CreateStreamResult, Created, DeleteFailure,
     ForkRequest, Incarnation, Lifetime, Offset, Payload, Precondition, ProducerAck, ProducerHeaders, StreamName,
-    StreamSeq, Timestamp, TrimError, Unmet,
+    StreamSeq, Timestamp, TrimFailure, Unmet,
 };
 use weir_storage::command::{self, Command, Refusal, Reply, Target};
 use weir_storage::{
@@ -194,7 +194,7 @@ fn commands() -> BTreeMap<&'static str, Command> {
 /// The first word of a label names the command.
 fn replies() -> Vec<(String, Reply)> {
     let found = Target::Checked(Some(INCARNATION));
-    let held = || CreateError::NameHeld;
+    let held = || CreateFailure::NameHeld;
     let imported = Imported::new(offset(1), true);
     let probed = Probed {
         exists: true,
@@ -248,7 +248,10 @@ fn replies() -> Vec<(String, Reply)> {
         replies.push((format!("create {reason:?}"), failed(reason.fault().into())));
     }
     for mismatch in Mismatch::ALL {
-        replies.push((format!("create {mismatch:?}"), failed(mismatch.error())));
+        replies.push((
+            format!("create {mismatch:?}"),
+            failed(CreateFailure::ConfigMismatch(*mismatch)),
+        ));
     }
     replies
 }
@@ -271,13 +274,16 @@ fn write_replies(target: Target) -> [(&'static str, Reply); 8] {
     };
     [
         ("create done", Reply::Create(target.reply(Ok(created)))),
-        ("create failed", Reply::Create(target.reply(Err(CreateError::TooLong)))),
+        (
+            "create failed",
+            Reply::Create(target.reply(Err(CreateFailure::TooLong))),
+        ),
         ("append done", Reply::Append(target.reply(Ok(appended)))),
-        ("append failed", Reply::Append(target.reply(Err(AppendError::Gone)))),
+        ("append failed", Reply::Append(target.reply(Err(AppendFailure::Gone)))),
         ("delete done", Reply::Delete(target.reply(Ok(())))),
-        ("delete failed", Reply::Delete(target.reply(Err(DeleteError::Gone)))),
+        ("delete failed", Reply::Delete(target.reply(Err(DeleteFailure::Gone)))),
         ("trim done", Reply::Trim(target.reply(Ok(offset(1))))),
-        ("trim failed", Reply::Trim(target.reply(Err(TrimError::Gone)))),
+        ("trim failed", Reply::Trim(target.reply(Err(TrimFailure::Gone)))),
     ]
 }
 

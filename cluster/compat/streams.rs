@@ -11,10 +11,17 @@ use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
     Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Read, ReadError, ReadFrom, ReadResult,
-    StreamMetadata, StreamName, Streams, TailWatch, TrimError, WriteResult,
+    StreamFault, StreamMetadata, StreamName, Streams, TailWatch, TrimError, WriteError, WriteResult,
 };
 
+use crate::AdminError;
 use crate::node::Node;
+
+impl From<Fault> for AdminError {
+    fn from(fault: Fault) -> Self {
+        StreamFault::from(fault).into()
+    }
+}
 
 impl Node {
     /// The streams, for the HTTP front end.
@@ -37,7 +44,10 @@ impl StreamService for NodeStreams {
         create: Create,
         options: WriteOptions,
     ) -> WriteResult<Created, CreateError> {
-        self.0.create(&begin_call(), name, create, options).await
+        self.0
+            .create(&begin_call(), name, create, options)
+            .await
+            .map_err(WriteError::convert)
     }
 
     async fn append(
@@ -46,31 +56,43 @@ impl StreamService for NodeStreams {
         append: Append,
         options: WriteOptions,
     ) -> WriteResult<Appended, AppendError> {
-        self.0.append(&begin_call(), name, append, options).await
+        self.0
+            .append(&begin_call(), name, append, options)
+            .await
+            .map_err(WriteError::convert)
     }
 
     async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {
-        self.0.delete(&begin_call(), name, options.precondition).await
+        self.0
+            .delete(&begin_call(), name, options.precondition)
+            .await
+            .map_err(WriteError::convert)
     }
 
     async fn trim(&self, name: &StreamName, before: ReadFrom, options: WriteOptions) -> WriteResult<Offset, TrimError> {
-        self.0.trim(&begin_call(), name, before, options.precondition).await
+        self.0
+            .trim(&begin_call(), name, before, options.precondition)
+            .await
+            .map_err(WriteError::convert)
     }
 
     async fn import(&self, name: &StreamName, part: Part) -> WriteResult<Imported, CreateError> {
-        self.0.import(&begin_call(), name, part).await
+        self.0
+            .import(&begin_call(), name, part)
+            .await
+            .map_err(WriteError::convert)
     }
 
     async fn cancel_import(&self, name: &StreamName, id: &str) -> Result<(), CreateError> {
-        self.0.cancel_import(&begin_call(), name, id).await
+        Ok(self.0.cancel_import(&begin_call(), name, id).await?)
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Described<StreamMetadata>, HeadError> {
-        self.0.head(&begin_call(), name, consistency).await
+        Ok(self.0.head(&begin_call(), name, consistency).await?)
     }
 
     async fn read(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
-        self.0.read(&begin_call(), name, read).await.map(keep)
+        Ok(keep(self.0.read(&begin_call(), name, read).await?))
     }
 
     async fn local_boundary(
@@ -88,15 +110,15 @@ impl StreamService for NodeStreams {
         filter: &ListFilter,
         consistency: Consistency,
     ) -> Result<ListPage, ListError> {
-        self.0.list(&begin_call(), request, filter, consistency).await.map(keep)
+        Ok(keep(self.0.list(&begin_call(), request, filter, consistency).await?))
     }
 
     async fn usage(&self, path: &str) -> Result<PrefixUsage, Fault> {
-        self.0.usage(&begin_call(), path).await.map(keep)
+        Ok(keep(self.0.usage(&begin_call(), path).await?))
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
-        self.0.watch(name).await
+        Ok(self.0.watch(name).await?)
     }
 
     fn is_cut_off(&self, name: &StreamName) -> bool {

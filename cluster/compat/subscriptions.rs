@@ -68,38 +68,35 @@ impl Subscriptions for NodeSubscriptions {
         config: Config,
         base_url: &str,
     ) -> Result<Created, Refusal> {
-        self.api
-            .create(&begin_call(), owner, id, config, base_url)
-            .await
-            .map(keep)
+        Ok(keep(self.api.create(&begin_call(), owner, id, config, base_url).await?))
     }
 
     async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
-        self.api.get(&begin_call(), id).await.map(keep)
+        Ok(keep(self.api.get(&begin_call(), id).await?))
     }
 
     async fn pending(&self, id: &str) -> Result<Option<Pending>, Refusal> {
-        self.api.pending(&begin_call(), id).await
+        Ok(self.api.pending(&begin_call(), id).await?)
     }
 
     async fn page_of_links(&self, id: &str, after: &str) -> Result<Subscription, Refusal> {
-        self.api.page_of_links(&begin_call(), id, after).await.map(keep)
+        Ok(keep(self.api.page_of_links(&begin_call(), id, after).await?))
     }
 
     async fn update(&self, id: &str, update: Update) -> Result<Subscription, Refusal> {
-        self.api.update(&begin_call(), id, update).await.map(keep)
+        Ok(keep(self.api.update(&begin_call(), id, update).await?))
     }
 
     async fn delete(&self, id: &str) -> Result<(), Refusal> {
-        self.api.delete(&begin_call(), id).await
+        Ok(self.api.delete(&begin_call(), id).await?)
     }
 
     async fn link(&self, id: &str, named: StreamPositions) -> Result<(), Refusal> {
-        self.api.link(&begin_call(), id, named).await
+        Ok(self.api.link(&begin_call(), id, named).await?)
     }
 
     async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal> {
-        self.api.unlink(&begin_call(), id, stream).await
+        Ok(self.api.unlink(&begin_call(), id, stream).await?)
     }
 
     async fn claim_for(
@@ -109,14 +106,13 @@ impl Subscriptions for NodeSubscriptions {
         id: &str,
         worker: String,
     ) -> Result<Claimed, Refusal> {
-        self.api
-            .claim(&begin_call(), login, expires_at, id, worker)
-            .await
-            .map(keep)
+        Ok(keep(
+            self.api.claim(&begin_call(), login, expires_at, id, worker).await?,
+        ))
     }
 
     async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
-        self.api.authenticate(id, token).await
+        Ok(self.api.authenticate(id, token).await?)
     }
 
     async fn acknowledge(
@@ -126,13 +122,14 @@ impl Subscriptions for NodeSubscriptions {
         report: Acknowledgement,
         is_callback: bool,
     ) -> Result<bool, Refusal> {
-        self.api
+        Ok(self
+            .api
             .acknowledge(&begin_call(), id, token, report, is_callback)
-            .await
+            .await?)
     }
 
     async fn release(&self, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
-        self.api.release(&begin_call(), id, token, report).await
+        Ok(self.api.release(&begin_call(), id, token, report).await?)
     }
 
     async fn list_with(
@@ -142,10 +139,7 @@ impl Subscriptions for NodeSubscriptions {
         limit: usize,
         options: &ListOptions,
     ) -> Result<Page, Refusal> {
-        self.api
-            .list(&begin_call(), prefix, after, limit, options)
-            .await
-            .map(keep)
+        Ok(keep(self.api.list(&begin_call(), prefix, after, limit, options).await?))
     }
 
     fn time_of_day_for(&self, id: &str, steady_ms: u64) -> Option<Timestamp> {
@@ -153,10 +147,10 @@ impl Subscriptions for NodeSubscriptions {
     }
 
     async fn answers(&self, id: &str) -> Result<Vec<Answer>, Refusal> {
-        self.api.answers(&begin_call(), id).await
+        Ok(self.api.answers(&begin_call(), id).await?)
     }
 
     async fn keys(&self) -> Result<Vec<Value>, Refusal> {
-        self.api.keys(&begin_call()).await
+        Ok(self.api.keys(&begin_call()).await?)
     }
 }

@@ -2,6 +2,7 @@
 
 use weir_meta::{GroupInfo, MetaState, NodeId, NodeState};
 use weir_mutant::Mutant;
+use weir_protocol::reason::FaultReason;
 
 use crate::group::{Group, HealthIssue};
 use crate::health::{Diagnosis, LocalFacts, ReplicaState};
@@ -23,7 +24,7 @@ pub(crate) fn assess(state: &MetaState, manager: &ReplicaManager) -> Diagnosis {
     let without_leader_for = groups.iter().map(|group| group.leader.unconfirmed_for()).max();
     context.health.update(LocalFacts {
         node: node.0,
-        refusal: context.standing.refusal(),
+        refusal: context.standing.refusal().map(FaultReason::text),
         lacks_auth: context.standing.lacks_auth(),
         is_removed: !state.node(node).is_some_and(|info| info.state.in_use()),
         is_cordoned: state.is_cordoned(node),

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::time::sleep;
-use weir_protocol::Fault;
+use weir_protocol::StreamFault;
+use weir_protocol::reason::FaultReason;
 use weir_storage::StorageError;
-use weir_subscription::{Code, Refusal};
+use weir_subscription::{Code, SubscriptionFailure};
 
 use crate::tier::TierError;
 
@@ -23,9 +24,9 @@ pub(super) enum EraseError {
     #[error("{0}")]
     Prevented(&'static str),
     #[error(transparent)]
-    Group(#[from] Fault),
+    Group(#[from] StreamFault),
     #[error(transparent)]
-    Subscription(#[from] Refusal),
+    Subscription(#[from] SubscriptionFailure),
     #[error(transparent)]
     Tier(#[from] TierError),
     #[error(transparent)]
@@ -39,14 +40,14 @@ impl EraseError {
     pub(super) fn is_transient(&self) -> bool {
         match self {
             Self::Group(_) | Self::Tier(TierError::Group(_)) => true,
-            Self::Subscription(refusal) => refusal.code != Code::AlreadyClaimed,
+            Self::Subscription(refusal) => refusal.code() != Code::AlreadyClaimed,
             _ => false,
         }
     }
 }
 
 pub(super) const DAMAGED: EraseError = EraseError::Prevented("its replica is damaged");
-pub(super) const REPLACED: Fault = Fault::Unavailable("the store was replaced during the erasure");
+pub(super) const REPLACED: StreamFault = FaultReason::StoreReplaced.fault();
 
 /// Repeats a part while its errors are transient.
 pub(super) async fn retried<T, F: Future<Output = Result<T, EraseError>>>(

@@ -7,7 +7,8 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::Replica;
-use weir_protocol::Fault;
+use weir_protocol::StreamFault;
+use weir_protocol::reason::FaultReason;
 
 use super::error::{EraseError, REPLACED, retried};
 use super::{Eraser, POLL_INTERVAL, STEP_TIMEOUT, catch_up};
@@ -65,7 +66,7 @@ impl Eraser {
         checkpoint_until(is_purged, || meta.checkpointer.checkpoint()).await
     }
 
-    async fn applied_by_leader(&self, meta: &Replica) -> Result<u64, Fault> {
+    async fn applied_by_leader(&self, meta: &Replica) -> Result<u64, StreamFault> {
         let own = meta.observer.status();
         if own.is_leader {
             return Ok(own.applied);
@@ -79,7 +80,7 @@ impl Eraser {
         let leader = statuses
             .filter(|status| status.is_leader)
             .max_by_key(|status| status.term);
-        Ok(leader.ok_or(Fault::Unavailable("it has no leader"))?.applied)
+        Ok(leader.ok_or(FaultReason::ErasureLacksLeader.fault())?.applied)
     }
 
     async fn replace_segments(&self) -> Result<(), EraseError> {

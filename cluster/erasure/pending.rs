@@ -17,7 +17,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::{Consistency, Fault, Feature, StreamName, Timestamp};
+use weir_protocol::{Consistency, Feature, StreamFault, StreamName, Timestamp};
 use weir_storage::contract::Storage;
 use weir_storage::features::subscriptions;
 use weir_storage::{MAX_FORK_DEPTH, Moment, StorageError};
@@ -50,7 +50,7 @@ pub(crate) enum PendingError {
     #[error("group {0} has not notified the other groups of its deleted streams yet")]
     Delivery(u64),
     #[error("a group that may still refer to deleted streams does not respond: {0}")]
-    Group(#[from] Fault),
+    Group(#[from] StreamFault),
 }
 
 #[derive(Clone, Copy, prost::Message)]
@@ -127,8 +127,9 @@ async fn await_rounds(router: &Router, erasure_began: Option<Instant>) -> Result
     }
 }
 
-async fn read_round(router: &Router, request: Request) -> Result<Round, Fault> {
-    let read = |group: Arc<Group>| async move { Ok::<_, Fault>((group.id(), pending_drops(&group, request).await?)) };
+async fn read_round(router: &Router, request: Request) -> Result<Round, StreamFault> {
+    let read =
+        |group: Arc<Group>| async move { Ok::<_, StreamFault>((group.id(), pending_drops(&group, request).await?)) };
     let read_all = |groups: Vec<Arc<Group>>| try_join_all(groups.into_iter().map(read));
     let round = if can_query_peers(router) {
         router
@@ -142,7 +143,7 @@ async fn read_round(router: &Router, request: Request) -> Result<Round, Fault> {
     Ok(round.into_iter().collect())
 }
 
-async fn pending_drops(group: &Group, request: Request) -> Result<PendingDrops, Fault> {
+async fn pending_drops(group: &Group, request: Request) -> Result<PendingDrops, StreamFault> {
     let result = pending_drops_local(group, request).await;
     let remote = |_| {
         group
@@ -159,7 +160,7 @@ pub(crate) async fn serve_pending_drops(group: &Group, body: Bytes) -> Result<(S
     Ok(plain_reply(pending_drops_local(group, Request::decode(body)?).await))
 }
 
-async fn pending_drops_local(group: &Group, request: Request) -> Result<PendingDrops, Fault> {
+async fn pending_drops_local(group: &Group, request: Request) -> Result<PendingDrops, StreamFault> {
     let machine = Arc::clone(&group.host.local().ok_or(NOT_SERVING)?.machine);
     let read = move |store: &dyn Storage, now: Moment| {
         // Reads causes before their effects: if work completes before one read, a later read finds its effect.
@@ -205,7 +206,7 @@ impl PendingDrops {
         self.has_more |= notifications.len() == PAGE;
         for notification in notifications {
             let name = StreamName::new(&notification.stream);
-            let exists = name.is_ok_and(|name| store.head(&name, Moment::default()).is_ok());
+            let exists = name.is_ok_and(|name| store.describe(&name, Moment::default()).is_ok());
             if !exists {
                 let id = xxh3_64_with_seed(notification.stream.as_bytes(), notification.seen.incarnation);
                 self.messages.push(id);

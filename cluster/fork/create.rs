@@ -6,8 +6,8 @@ use weir_budget::Client;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{
-    Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, Described, Fault, Feature, ForkRequest,
-    HeadError, Offset, StreamMetadata, StreamName, Written,
+    Consistency, ContentType, Create, CreateFailure, CreateStreamResult, Created, Described, Feature, ForkRequest,
+    HeadFailure, Offset, StreamFault, StreamMetadata, StreamName, Written,
 };
 use weir_storage::command::{self, Release, RetainSource, unconditional};
 use weir_storage::{Reference, ResolvedOrigin, Retain, Retained};
@@ -16,7 +16,7 @@ use super::Forks;
 use crate::group::Group;
 use crate::limits::{NEAR_BYTES, NEAR_SUB_OFFSET, RELEASE_WAIT};
 
-const SOURCE_CHANGED: Fault = Fault::Unavailable("the fork's source changed during the request");
+const SOURCE_CHANGED: StreamFault = FaultReason::SourceChanged.fault();
 
 impl Forks {
     /// Creates a fork, or confirms that it exists.
@@ -27,12 +27,12 @@ impl Forks {
         create: Create,
         options: WriteOptions,
         request: &ForkRequest,
-    ) -> Result<Written<Created>, CreateError> {
+    ) -> Result<Written<Created>, CreateFailure> {
         let mut deadline = crate::replicas::RerouteDeadline::default();
         loop {
             match self.create_once(client, name, create.clone(), options, request).await {
                 // A split that this node's routing table lacks has put the fork and its source into different groups.
-                Err(CreateError::Fault(fault)) if FaultReason::SourceMoved.caused(&fault) => {
+                Err(CreateFailure::Fault(fault)) if FaultReason::SourceMoved.caused(&fault) => {
                     self.router.await_table(&mut deadline).await?
                 }
                 result => return result,
@@ -47,7 +47,7 @@ impl Forks {
         create: Create,
         options: WriteOptions,
         request: &ForkRequest,
-    ) -> Result<Written<Created>, CreateError> {
+    ) -> Result<Written<Created>, CreateFailure> {
         if self.router.group(name)?.id() == self.router.group(&request.source)?.id() {
             return self
                 .create_in_source_group(client, name, create, options, request)
@@ -59,7 +59,7 @@ impl Forks {
                 .await
             {
                 // The stream was deleted meanwhile.
-                Err(CreateError::Elsewhere) => {}
+                Err(CreateFailure::Elsewhere) => {}
                 response => return response,
             }
         }
@@ -99,7 +99,7 @@ impl Forks {
         create: Create,
         options: WriteOptions,
         request: &ForkRequest,
-    ) -> Result<Written<Created>, CreateError> {
+    ) -> Result<Written<Created>, CreateFailure> {
         // An existing fork is recognized by its request alone, without a boundary.
         if !self.is_far(client, &create, request).await? || self.is_taken(client, name).await? {
             let fork = command::Create::new(name.clone(), create.clone());
@@ -109,7 +109,7 @@ impl Forks {
                 .await
                 .map_err(unconditional)
             {
-                Err(CreateError::Elsewhere) => {}
+                Err(CreateFailure::Elsewhere) => {}
                 response => return response,
             }
         }
@@ -118,35 +118,40 @@ impl Forks {
             .create_with_origin(client, name, create, options, ResolvedOrigin::Boundary(boundary))
             .await
         {
-            Err(CreateError::Elsewhere) => Err(SOURCE_CHANGED.into()),
+            Err(CreateFailure::Elsewhere) => Err(SOURCE_CHANGED.into()),
             response => response,
         }
     }
 
     /// A stream's id and snapshot, if it has one.
-    async fn snapshot_of(&self, client: &Client, name: &StreamName) -> Result<Option<(u64, Offset)>, Fault> {
+    async fn snapshot_of(&self, client: &Client, name: &StreamName) -> Result<Option<(u64, Offset)>, StreamFault> {
         if !self.router.context().has(Feature::Snapshots) {
             return Ok(None);
         }
         match self.head(client, name).await {
             Ok(stream) => Ok(stream.snapshot.map(|snapshot| (stream.incarnation.id, snapshot))),
-            Err(HeadError::NotFound | HeadError::Gone) => Ok(None),
-            Err(HeadError::Fault(fault)) => Err(fault),
+            Err(HeadFailure::NotFound | HeadFailure::Gone) => Ok(None),
+            Err(HeadFailure::Fault(fault)) => Err(fault),
         }
     }
 
     /// Whether the name is in use, also by a deleted stream that is kept for its forks.
-    async fn is_taken(&self, client: &Client, name: &StreamName) -> Result<bool, Fault> {
+    async fn is_taken(&self, client: &Client, name: &StreamName) -> Result<bool, StreamFault> {
         match self.head(client, name).await {
-            Ok(_) | Err(HeadError::Gone) => Ok(true),
-            Err(HeadError::NotFound) => Ok(false),
-            Err(HeadError::Fault(fault)) => Err(fault),
+            Ok(_) | Err(HeadFailure::Gone) => Ok(true),
+            Err(HeadFailure::NotFound) => Ok(false),
+            Err(HeadFailure::Fault(fault)) => Err(fault),
         }
     }
 
     /// Whether the boundary may be so far away that it is found by reading, before the fork is proposed. Otherwise, every
     /// replica would go through the messages while it applies the fork, and hold up other writes.
-    pub(super) async fn is_far(&self, client: &Client, create: &Create, request: &ForkRequest) -> Result<bool, Fault> {
+    pub(super) async fn is_far(
+        &self,
+        client: &Client,
+        create: &Create,
+        request: &ForkRequest,
+    ) -> Result<bool, StreamFault> {
         let (Some(anchor), 1..) = (request.offset, request.sub_offset) else {
             return Ok(false);
         };
@@ -163,12 +168,12 @@ impl Forks {
             // The state machine refuses that before it looks at any offset.
             Ok(source) if differs(&source.content_type) => Ok(false),
             Ok(source) => Ok(source.next_offset.position().saturating_sub(anchor.position()) > NEAR_BYTES),
-            Err(HeadError::NotFound | HeadError::Gone) => Ok(false),
-            Err(HeadError::Fault(fault)) => Err(fault),
+            Err(HeadFailure::NotFound | HeadFailure::Gone) => Ok(false),
+            Err(HeadFailure::Fault(fault)) => Err(fault),
         }
     }
 
-    async fn head(&self, client: &Client, name: &StreamName) -> Result<Described<StreamMetadata>, HeadError> {
+    async fn head(&self, client: &Client, name: &StreamName) -> Result<Described<StreamMetadata>, HeadFailure> {
         let head = |group: Arc<Group>| async move { group.reader.head(client, name, Consistency::Linearizable).await };
         self.router.on(name, head).await
     }
@@ -181,7 +186,7 @@ impl Forks {
         create: &Create,
         request: &ForkRequest,
         fork_id: u64,
-    ) -> Result<(Retained, Offset), CreateError> {
+    ) -> Result<(Retained, Offset), CreateFailure> {
         let mut retain = Retain {
             request: request.clone(),
             content_type: create.content_type.clone(),
@@ -192,18 +197,18 @@ impl Forks {
         };
         if !self.is_far(client, create, request).await? {
             match self.propose_retain(client, retain.clone()).await {
-                Err(CreateError::Elsewhere) => {}
+                Err(CreateFailure::Elsewhere) => {}
                 response => return response,
             }
         }
         retain.boundary = Some(self.boundary(client, request).await?);
         match self.propose_retain(client, retain).await {
-            Err(CreateError::Elsewhere) => Err(SOURCE_CHANGED.into()),
+            Err(CreateFailure::Elsewhere) => Err(SOURCE_CHANGED.into()),
             response => response,
         }
     }
 
-    async fn propose_retain(&self, client: &Client, retain: Retain) -> Result<(Retained, Offset), CreateError> {
+    async fn propose_retain(&self, client: &Client, retain: Retain) -> Result<(Retained, Offset), CreateFailure> {
         let source = retain.request.source.clone();
         let fork_time = if self.router.context().has(Feature::ClockPerGroup) {
             // The fork's group checks the time limit, by its own clock.
@@ -218,9 +223,7 @@ impl Forks {
         {
             Ok(result) => result,
             // Whether or not the source is retained, the fork was certainly not created.
-            Err(Fault::OutcomeUnknown) => {
-                Err(Fault::Unavailable("the fork's source is temporarily unavailable").into())
-            }
+            Err(StreamFault::OutcomeUnknown) => Err(FaultReason::SourceUnavailable.fault().into()),
             Err(fault) => Err(fault.into()),
         }
     }
@@ -233,7 +236,7 @@ impl Forks {
         create: Create,
         options: WriteOptions,
         origin: ResolvedOrigin,
-    ) -> Result<Written<Created>, CreateError> {
+    ) -> Result<Written<Created>, CreateFailure> {
         let mut fork = command::Create::new(name.clone(), create);
         fork.origin = Some(origin);
         self.router
@@ -243,17 +246,17 @@ impl Forks {
     }
 
     /// Last step, if no fork was created or the fork is gone: releases the source.
-    pub(super) async fn release(&self, client: &Client, reference: Reference) -> Result<(), Fault> {
+    pub(super) async fn release(&self, client: &Client, reference: Reference) -> Result<(), StreamFault> {
         let source = reference.source.clone();
         self.router.propose(client, &source, Release(reference)).await
     }
 }
 
 /// Whether a create has certainly created nothing, and never will.
-fn created_nothing(result: &Result<Written<Created>, CreateError>) -> bool {
+fn created_nothing(result: &Result<Written<Created>, CreateFailure>) -> bool {
     match result {
         Ok(created) => created.result.status == CreateStreamResult::AlreadyExists,
-        Err(CreateError::Fault(Fault::OutcomeUnknown | Fault::Storage(_))) => false,
+        Err(CreateFailure::Fault(StreamFault::OutcomeUnknown | StreamFault::Storage(_))) => false,
         Err(_) => true,
     }
 }

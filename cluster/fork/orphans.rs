@@ -8,7 +8,8 @@ use futures_util::future::ready;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use weir_budget::Client;
-use weir_protocol::{Consistency, Fault, Offset};
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Consistency, Offset, StreamFault};
 use weir_storage::contract::Storage;
 use weir_storage::{RETAINED_FOR_MS, Reference, ReferencePage};
 
@@ -25,14 +26,14 @@ const DECISION_TIMEOUT: Duration = Duration::from_millis(2 * RETAINED_FOR_MS);
 impl Forks {
     /// Releases the references that keep deleted or trimmed data of a group for forks that do not exist. Returns whether there
     /// were any.
-    pub(crate) async fn release_orphans(&self, group: &Group) -> Result<bool, Fault> {
+    pub(crate) async fn release_orphans(&self, group: &Group) -> Result<bool, StreamFault> {
         let began = Instant::now();
         let mut has_released = false;
         let references = references_to_dropped(group).await?;
         let mut candidates = self.without_forks(references).await?;
         while !candidates.is_empty() {
             if began.elapsed() >= DECISION_TIMEOUT {
-                return Err(Fault::Unavailable("a fork of a deleted stream may still be created"));
+                return Err(FaultReason::ForkPending.fault());
             }
             sleep(PAUSE).await;
             let remaining = BTreeSet::from_iter(references_to_dropped(group).await?);
@@ -55,7 +56,7 @@ impl Forks {
     }
 
     /// Returns the references whose forks do not exist now.
-    async fn without_forks(&self, references: Vec<Reference>) -> Result<Vec<Reference>, Fault> {
+    async fn without_forks(&self, references: Vec<Reference>) -> Result<Vec<Reference>, StreamFault> {
         let check = |reference: Reference| async move {
             // A read is cheaper than a probe, but does not show tombstones.
             let name = &reference.fork;
@@ -72,7 +73,7 @@ impl Forks {
 }
 
 /// The references to streams that are deleted, expired or trimmed.
-async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, Fault> {
+async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, StreamFault> {
     let mut references = Vec::new();
     let mut after = None;
     let now = group.host.now();
@@ -83,7 +84,7 @@ async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, Fault> {
             };
             let mut page = replica.references(after.as_ref(), REFERENCES_PER_ROUND)?;
             page.references.retain(|reference| {
-                let source = store.head(&reference.source, now);
+                let source = store.describe(&reference.source, now);
                 !source.is_ok_and(|source| source.window.earliest == Offset::default())
             });
             Ok(page)

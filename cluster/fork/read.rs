@@ -4,14 +4,14 @@ use weir_budget::{Client, Held};
 use weir_consensus::peer::MemoryPermit;
 use weir_protocol::api::HeldRead;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName};
+use weir_protocol::{Consistency, Offset, Read, ReadFailure, ReadFrom, ReadResult, Run, StreamFault, StreamName};
 use weir_storage::Fetched;
 
 use super::ancestry::Ancestry;
 use super::{Forks, ops};
 use crate::group::Group;
 
-const RECREATED: Fault = FaultReason::Recreated.fault();
+const RECREATED: StreamFault = FaultReason::Recreated.fault();
 
 /// The part of a response that has been read so far.
 struct PartialResponse {
@@ -44,11 +44,11 @@ impl PartialResponse {
 
 impl Forks {
     /// Reads the source of a fork, including data that the source inherited itself.
-    pub(super) async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
+    pub(super) async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
         let attempt = |group: std::sync::Arc<Group>| async move {
             let mut permit = MemoryPermit::default();
             match group.reader.read(client, name, read, &mut permit).await {
-                Err(ReadError::Elsewhere) => self.read_inherited(client, &group, name, read, &mut permit).await,
+                Err(ReadFailure::Elsewhere) => self.read_inherited(client, &group, name, read, &mut permit).await,
                 response => response,
             }
         };
@@ -63,12 +63,12 @@ impl Forks {
         name: &StreamName,
         read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<HeldRead, ReadError> {
+    ) -> Result<HeldRead, ReadFailure> {
         permit.acquire_for_fork(read.max_bytes).await?;
         let inherited = group.reader.inherited(client, name, read).await?;
         let described = inherited.with(());
         let inherited = inherited.value;
-        let start = read.from.resolve(described.window.earliest, inherited.tail)?;
+        let start = read.from.offset_in(described.window.earliest, inherited.tail)?;
         if start >= inherited.place.until {
             // A trim has passed the inherited part meanwhile.
             return group
@@ -130,7 +130,7 @@ impl Forks {
                     }
                 }
                 // The result so far is valid. The next read reports the trim.
-                Err(ReadError::OffsetTrimmed(_)) => {}
+                Err(ReadFailure::OffsetTrimmed(_)) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -145,11 +145,11 @@ impl Forks {
         ancestry: &mut Ancestry,
         from: Offset,
         max_bytes: u64,
-    ) -> Result<(Held<Vec<Run>>, Offset), ReadError> {
+    ) -> Result<(Held<Vec<Run>>, Offset), ReadFailure> {
         loop {
             let range = ancestry.range_at(from);
             if range.is_lost() {
-                return Err(ReadError::Fault(Fault::Damaged {
+                return Err(ReadFailure::Fault(StreamFault::Damaged {
                     cause: format!(
                         "the messages that forks inherited from {} were lost in a recovery",
                         range.source
@@ -166,7 +166,7 @@ impl Forks {
                 Fetched::Messages { runs, next_offset } => return Ok((Held { value: runs, memory }, next_offset)),
                 Fetched::RemoteRange(next) => ancestry.descend(next)?,
                 Fetched::Behind => {
-                    return Err(Fault::Unavailable("the fork's source is temporarily unavailable").into());
+                    return Err(FaultReason::SourceUnavailable.fault().into());
                 }
             }
         }

@@ -11,7 +11,8 @@ use weir_consensus::peer::Peers;
 use weir_consensus::raft::Rounds;
 use weir_consensus::version::Compatibility;
 use weir_journal::Journal;
-use weir_protocol::{Fault, Feature};
+use weir_protocol::failure::Lack;
+use weir_protocol::{Feature, StreamFault};
 use weir_storage::features::tier::{Blocks, Missing};
 
 use super::renewals::RenewalsByGroup;
@@ -71,11 +72,11 @@ impl NodeContext {
     }
 
     /// Refuses a client's request for a feature that the cluster version in force lacks.
-    pub(crate) fn require(&self, feature: Feature) -> Result<(), Fault> {
+    pub(crate) fn require(&self, feature: Feature) -> Result<(), StreamFault> {
         if self.has(feature) {
             Ok(())
         } else {
-            Err(Fault::Unsupported(feature.refusal()))
+            Err(StreamFault::Unsupported(Lack::Feature(feature)))
         }
     }
 
@@ -101,7 +102,7 @@ pub(crate) trait ColdTier: Send + Sync {
         max_bytes: u64,
         deadline: Instant,
         blocks: &mut Blocks,
-    ) -> Result<bool, Fault>;
+    ) -> Result<bool, StreamFault>;
 
     /// Whether this node lacks the group's bucket, and the node of another replica has it.
     fn is_served_by_others(&self, other_replicas: &[(u64, u64)]) -> bool;

@@ -32,7 +32,8 @@ use tokio::sync::{Notify, watch};
 use weir_consensus::raft::Guards;
 use weir_meta::{EPOCH_OF_COPY, MetaState};
 use weir_proto::meta::Auth;
-use weir_protocol::{Fault, Feature};
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Feature, StreamFault};
 
 pub(crate) use self::files::Files;
 pub(crate) use self::neighbours::{Facts, Neighbour, Relation, relation};
@@ -47,10 +48,6 @@ pub(crate) const RECOVER: &str = "run `weir cluster recover --dry-run`";
 
 /// How many addresses of callers a node remembers.
 const MAX_CALLERS: usize = 64;
-
-const RECOVERING: &str = "the cluster is being recovered";
-pub(crate) const LACKS_AUTH: &str =
-    "this node has no authentication, but its cluster requires it: give this node the other nodes' auth settings";
 
 /// A node's standing in its cluster.
 #[derive(Default)]
@@ -204,22 +201,22 @@ impl Standing {
     }
 
     /// Why the node serves no client, if it does not.
-    pub(crate) fn refusal(&self) -> Option<&'static str> {
+    pub(crate) fn refusal(&self) -> Option<FaultReason> {
         if !self.refuses_clients.load(Ordering::Acquire) {
             return None;
         }
         let state = self.state.lock();
         Some(match state.phase.verdict() {
-            _ if state.rules.lacks_auth => LACKS_AUTH,
+            _ if state.rules.lacks_auth => FaultReason::LacksAuth,
             Some(verdict) => verdict.reason(),
-            None => RECOVERING,
+            None => FaultReason::Recovering,
         })
     }
 
     /// Fails unless the node serves clients.
-    pub(crate) fn require_serving(&self) -> Result<(), Fault> {
+    pub(crate) fn require_serving(&self) -> Result<(), StreamFault> {
         match self.refusal() {
-            Some(reason) => Err(Fault::Unavailable(reason)),
+            Some(reason) => Err(StreamFault::Unavailable(reason)),
             None => Ok(()),
         }
     }
@@ -254,7 +251,10 @@ impl Standing {
         let lacks_auth = !has_auth && meta.auth() == Auth::Required && nodes > 1;
         self.change(|state| {
             if lacks_auth && !state.rules.lacks_auth {
-                tracing::error!(cause = LACKS_AUTH, "this node refuses all client and admin requests");
+                tracing::error!(
+                    cause = FaultReason::LacksAuth.text(),
+                    "this node refuses all client and admin requests"
+                );
             }
             state.rules.lacks_auth = lacks_auth;
             state.rules.tags_leaders = meta.has(Feature::Recovery);

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use weir_meta::is_later;
+use weir_protocol::reason::FaultReason;
 
 /// Why a node takes no part in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,15 +19,12 @@ pub(crate) enum Isolation {
 }
 
 impl Isolation {
-    fn reason(self) -> &'static str {
+    fn reason(self) -> FaultReason {
         match self {
-            Self::RolledBack => {
-                "this node went back in time (its data was rolled back), and is waiting to rejoin; \
-                 `weir cluster status` shows the details"
-            }
-            Self::Diverged => "this node's state differs from the cluster's; `weir cluster status` shows the details",
-            Self::Superseded => "the cluster was recovered without this node; see this node's log",
-            Self::Interrupted => "a recovery was interrupted; repeat `weir cluster recover`",
+            Self::RolledBack => FaultReason::RolledBack,
+            Self::Diverged => FaultReason::Diverged,
+            Self::Superseded => FaultReason::Superseded,
+            Self::Interrupted => FaultReason::RecoveryInterrupted,
         }
     }
 }
@@ -68,9 +66,9 @@ impl Verdict {
     }
 
     /// What clients and probes are told.
-    pub(super) fn reason(&self) -> &'static str {
+    pub(super) fn reason(&self) -> FaultReason {
         match self.successor {
-            Some(_) => "another cluster has replaced this node's cluster; `weir cluster status` shows the details",
+            Some(_) => FaultReason::Replaced,
             None => self.isolation.reason(),
         }
     }

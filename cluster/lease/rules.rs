@@ -1,7 +1,7 @@
 //! Who holds a group's lease, and which work waits for whom.
 
 use weir_meta::{GroupId, MetaState};
-use weir_protocol::Fault;
+use weir_protocol::StreamFault;
 use weir_protocol::reason::FaultReason;
 use weir_storage::features::split::{Ownership, Phase};
 use weir_storage::features::tier;
@@ -60,14 +60,14 @@ impl Holder {
 }
 
 /// The error of work that cannot wait for a split.
-pub(crate) const BEING_SPLIT: Fault = FaultReason::WrongGroup.fault();
+pub(crate) const BEING_SPLIT: StreamFault = FaultReason::WrongGroup.fault();
 
-impl From<Holder> for Fault {
+impl From<Holder> for StreamFault {
     fn from(holder: Holder) -> Self {
         match holder {
             Holder::Split(_) => BEING_SPLIT,
-            Holder::Move => Self::Unavailable("replicas are moving"),
-            Holder::Backup => Self::Unavailable("a running backup keeps objects from being deleted"),
+            Holder::Move => FaultReason::ReplicasMoving.fault(),
+            Holder::Backup => FaultReason::BackupRunning.fault(),
         }
     }
 }

@@ -14,8 +14,8 @@ use weir_consensus::raft::Replica;
 use weir_meta::internal::Command;
 use weir_meta::{ClusterId, MetaState};
 use weir_proto::meta::{self as pb, recovered_group::Step};
-use weir_protocol::Fault;
-use weir_subscription::{Code, Refusal};
+use weir_protocol::StreamFault;
+use weir_subscription::{Code, SubscriptionFailure};
 
 use crate::control::{CommandError, Commands, Reminder};
 use crate::group::Group;
@@ -184,13 +184,13 @@ enum StepError {
     #[error("its replica is not open")]
     NotOpen,
     #[error(transparent)]
-    Group(#[from] Fault),
+    Group(#[from] StreamFault),
     #[error(transparent)]
     Slots(#[from] BuildError),
     #[error(transparent)]
     Tier(#[from] TierError),
-    #[error("{}", .0.message)]
-    Subscriptions(Refusal),
+    #[error("{}", .0)]
+    Subscriptions(SubscriptionFailure),
     #[error(transparent)]
     Meta(#[from] CommandError),
 }
@@ -202,10 +202,10 @@ impl StepError {
             Self::Group(fault)
             | Self::Tier(TierError::Group(fault))
             | Self::Slots(BuildError::Group(fault) | BuildError::Tier(TierError::Group(fault))) => {
-                matches!(fault, Fault::Damaged { .. })
+                matches!(fault, StreamFault::Damaged { .. })
             }
             Self::Slots(BuildError::Store(error)) => error.damage().is_some(),
-            Self::Subscriptions(refusal) => refusal.code == Code::Internal,
+            Self::Subscriptions(refusal) => refusal.code() == Code::Internal,
             Self::NotOpen | Self::Slots(_) | Self::Tier(_) | Self::Meta(_) => false,
         }
     }

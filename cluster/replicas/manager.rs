@@ -106,6 +106,15 @@ impl HostError {
         }
     }
 
+    fn violation(&self) -> Option<Violation> {
+        match self {
+            Self::Store { source, .. } => source.violation(),
+            Self::State { source, .. } | Self::Recovery { source, .. } => Violation::behind(source),
+            Self::Replica(source) | Self::LogLost { source, .. } => source.violation.clone(),
+            Self::Directory { .. } => None,
+        }
+    }
+
     /// What is damaged, if a copy of another replica's store would help.
     fn damage(&self) -> Option<String> {
         match self {
@@ -369,7 +378,7 @@ impl ReplicaManager {
         let offline = match self.host(group, replica, state).await {
             Ok(()) => None,
             Err(error) => {
-                let issue = match (Violation::behind(&error), error.damage()) {
+                let issue = match (error.violation(), error.damage()) {
                     (Some(violation), _) => HealthIssue::Stopped(violation),
                     (None, Some(cause)) if group.host.may_go_offline() => HealthIssue::Damaged(Damage::new(cause)),
                     _ => return Err(error),

@@ -2,7 +2,7 @@
 
 use weir_budget::Client;
 use weir_protocol::service::WriteOptions;
-use weir_protocol::{CreateError, Created, Feature, Precondition, StreamName, WriteError, WriteResult, slot};
+use weir_protocol::{CreateFailure, Created, Feature, Precondition, StreamName, WriteError, WriteResult, slot};
 use weir_storage::command::{Command, Create, Operation};
 
 use super::Router;
@@ -39,7 +39,7 @@ impl Router {
         name: &StreamName,
         mut create: Create,
         options: WriteOptions,
-    ) -> impl Future<Output = WriteResult<Created, CreateError>> {
+    ) -> impl Future<Output = WriteResult<Created, CreateFailure>> {
         create.window.retention = options.retention;
         create.writer_timeout = options.writer_timeout;
         create.start_timeout = options.start_timeout;

@@ -7,7 +7,8 @@ use futures_util::future::{join_all, try_join_all};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use weir_budget::Client;
 use weir_consensus::raft::next_round;
-use weir_protocol::{Consistency, Fault, Feature};
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Consistency, Feature, StreamFault};
 use weir_storage::features::retention::{GroupPolicies, PolicyState, Totals};
 
 use super::ops::{self, install};
@@ -25,9 +26,9 @@ pub(crate) struct Copies {
 
 impl Copies {
     /// Reads the copies of all groups.
-    pub(crate) async fn read(router: &Router) -> Result<Self, Fault> {
+    pub(crate) async fn read(router: &Router) -> Result<Self, StreamFault> {
         router.context().require(Feature::Retention)?;
-        let read = |group: Arc<Group>| async move { Ok::<_, Fault>((group.id(), ops::policies(&group).await?)) };
+        let read = |group: Arc<Group>| async move { Ok::<_, StreamFault>((group.id(), ops::policies(&group).await?)) };
         let copies = router.on_all(Client::node(), Consistency::Linearizable, |groups| {
             try_join_all(groups.into_iter().map(read))
         });
@@ -80,7 +81,7 @@ impl Copies {
     }
 
     /// Installs a revision in all groups. Returns false if a concurrent change has taken its number.
-    pub(crate) async fn install(router: &Router, set: &GroupPolicies) -> Result<bool, Fault> {
+    pub(crate) async fn install(router: &Router, set: &GroupPolicies) -> Result<bool, StreamFault> {
         let home = router.control_group(weir_meta::POLICIES_PATH)?;
         let slot = weir_protocol::slot::of_control_path(weir_meta::POLICIES_PATH);
         let is_installed = router
@@ -94,12 +95,10 @@ impl Copies {
             let others = groups.into_iter().filter(|group| group.id() != home);
             try_join_all(others.map(|group| async move { install(&group, set.clone()).await }))
         };
-        router.on_all(Client::node(), Consistency::Linearizable, others).await.map_err(|_| {
-            Fault::Unavailable(
-                "the change is stored, but an unavailable group keeps the old policies until that group is available \
-                 again",
-            )
-        })?;
+        router
+            .on_all(Client::node(), Consistency::Linearizable, others)
+            .await
+            .map_err(|_| FaultReason::PoliciesPending.fault())?;
         Ok(true)
     }
 }

@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep};
 use weir_meta::internal::Command;
 use weir_meta::{MetaState, Split, SplitStage};
 use weir_proto::control as pb;
-use weir_protocol::{Consistency, Fault};
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Consistency, StreamFault};
 use weir_storage::features::split as rules;
 use weir_storage::features::split::{Built, Phase, Step};
 use weir_storage::features::tier::{self, ObjectId};
@@ -48,7 +49,7 @@ const SEAL_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Error)]
 enum DriveError {
     #[error(transparent)]
-    Group(#[from] Fault),
+    Group(#[from] StreamFault),
     #[error(transparent)]
     Meta(#[from] CommandError),
     #[error(transparent)]
@@ -134,7 +135,7 @@ impl Driver<'_> {
             }
             (SplitStage::Planned(_), Some(Phase::Converting)) => {
                 match self.propose(Step::Continue(PER_COMMAND)).await {
-                    Err(damage @ Fault::Damaged { .. }) => self.abort(damage.to_string()).await?,
+                    Err(damage @ StreamFault::Damaged { .. }) => self.abort(damage.to_string()).await?,
                     result => result?,
                 }
                 return Ok(MAINTENANCE_PAUSE);
@@ -167,7 +168,7 @@ impl Driver<'_> {
         Ok(Duration::ZERO)
     }
 
-    async fn propose(&self, step: Step) -> Result<(), Fault> {
+    async fn propose(&self, step: Step) -> Result<(), StreamFault> {
         propose(&self.group, self.id, step).await
     }
 
@@ -221,7 +222,7 @@ impl Driver<'_> {
         let on_progress = |left: usize| splitter.progress.lock().objects_left = left as u64;
         let result = tokio::select! {
             biased;
-            () = ended => Err(Fault::Unavailable("the split or this node's leadership has ended").into()),
+            () = ended => Err(FaultReason::SplitEnded.fault().into()),
             result = tier.copy_to_child(id, split.child.0, &mut self.copied, &on_progress) => result,
         };
         on_progress(0);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_meta::internal::Command;
 use weir_meta::{GroupId, MetaState};
-use weir_protocol::Fault;
+use weir_protocol::StreamFault;
 
 use super::{Splitter, slot_set};
 use crate::group::Group;
@@ -53,7 +53,7 @@ impl Splitter {
         group.host.leads() && is_large && !state.splits().requested.contains(&id) && state.check_splittable(id).is_ok()
     }
 
-    async fn request_if_even(&self, state: &MetaState, group: &Group) -> Result<(), Fault> {
+    async fn request_if_even(&self, state: &MetaState, group: &Group) -> Result<(), StreamFault> {
         let id = GroupId(group.id());
         let size = |slots: &[weir_meta::Slot]| {
             let slots = slot_set(slots);

@@ -18,9 +18,9 @@ use weir_protocol::import::{Imported, Part};
 use weir_protocol::service::WriteOptions;
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError, Incarnation,
-    ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, StreamMetadata,
-    StreamName, TailWatch, TrimError, Unmet, WriteError, WriteResult,
+    Append, Consistency, Create, CreateFailure, Created, DeleteFailure, Described, HeadFailure, Incarnation,
+    ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom, StreamFault, StreamMetadata,
+    StreamName, TailWatch, TrimFailure, Unmet, WriteError, WriteResult,
 };
 
 use super::ClusterStreams;
@@ -48,7 +48,7 @@ impl EpochStreams {
     }
 
     /// Reads check this at their end too, as a recovery may have changed the epoch meanwhile.
-    fn require_serving(&self) -> Result<(), Fault> {
+    fn require_serving(&self) -> Result<(), StreamFault> {
         self.streams.router.context().standing.require_serving()
     }
 
@@ -78,7 +78,7 @@ impl EpochStreams {
     }
 }
 
-fn refused<E: From<Fault>>(fault: Fault) -> WriteError<E> {
+fn refused<E: From<StreamFault>>(fault: StreamFault) -> WriteError<E> {
     E::from(fault).into()
 }
 
@@ -90,7 +90,7 @@ impl StreamApi for EpochStreams {
         name: &StreamName,
         create: Create,
         mut options: WriteOptions,
-    ) -> WriteResult<Created, CreateError> {
+    ) -> WriteResult<Created, CreateFailure> {
         self.require_serving().map_err(refused)?;
         self.remove_epoch(&mut options.precondition);
         let result = self.streams.create(client, name, create, options).await;
@@ -117,7 +117,7 @@ impl StreamApi for EpochStreams {
         client: &Client,
         name: &StreamName,
         mut precondition: Precondition,
-    ) -> WriteResult<(), DeleteError> {
+    ) -> WriteResult<(), DeleteFailure> {
         self.require_serving().map_err(refused)?;
         self.remove_epoch(&mut precondition);
         let result = self.streams.delete(client, name, precondition).await;
@@ -130,21 +130,21 @@ impl StreamApi for EpochStreams {
         name: &StreamName,
         before: ReadFrom,
         mut precondition: Precondition,
-    ) -> WriteResult<Offset, TrimError> {
+    ) -> WriteResult<Offset, TrimFailure> {
         self.require_serving().map_err(refused)?;
         self.remove_epoch(&mut precondition);
         let result = self.streams.trim(client, name, before, precondition).await;
         self.with_public_incarnation(result)
     }
 
-    async fn import(&self, client: &Client, name: &StreamName, mut part: Part) -> WriteResult<Imported, CreateError> {
+    async fn import(&self, client: &Client, name: &StreamName, mut part: Part) -> WriteResult<Imported, CreateFailure> {
         self.require_serving().map_err(refused)?;
         part.incarnation = part.incarnation.map(|incarnation| self.stored_incarnation(incarnation));
         let result = self.streams.import(client, name, part).await;
         self.with_public_incarnation(result)
     }
 
-    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateError> {
+    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateFailure> {
         self.require_serving()?;
         self.streams.cancel_import(client, name, id).await
     }
@@ -154,7 +154,7 @@ impl StreamApi for EpochStreams {
         client: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadError> {
+    ) -> Result<Described<StreamMetadata>, HeadFailure> {
         self.require_serving()?;
         let mut metadata = self.streams.head(client, name, consistency).await?;
         self.require_serving()?;
@@ -162,7 +162,7 @@ impl StreamApi for EpochStreams {
         Ok(metadata)
     }
 
-    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
+    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
         self.require_serving()?;
         let mut result = self.streams.read(client, name, read).await?;
         self.require_serving()?;
@@ -181,7 +181,7 @@ impl StreamApi for EpochStreams {
         self.streams.local_boundary(client, name, incarnation, range).await
     }
 
-    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, Fault> {
+    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, StreamFault> {
         self.require_serving()?;
         self.streams.usage(client, path).await
     }
@@ -190,7 +190,7 @@ impl StreamApi for EpochStreams {
         self.require_serving().is_err() || self.streams.is_cut_off(name)
     }
 
-    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadFailure> {
         self.require_serving()?;
         self.streams.watch(name).await
     }
@@ -201,7 +201,7 @@ impl StreamApi for EpochStreams {
         request: ListRequest,
         filter: &ListFilter,
         consistency: Consistency,
-    ) -> Result<Held<ListPage>, ListError> {
+    ) -> Result<Held<ListPage>, StreamFault> {
         self.require_serving()?;
         let mut page = self.streams.list(client, request, filter, consistency).await?;
         self.require_serving()?;

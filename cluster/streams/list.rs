@@ -8,9 +8,9 @@ use weir_budget::{Client, Held};
 use weir_consensus::peer::MemoryPermit;
 use weir_protocol::list_filter::merge_by_update;
 use weir_protocol::slot::SLOTS;
-use weir_protocol::usage::{MAX_SCANNED_STREAMS, TOO_MANY_STREAMS};
+use weir_protocol::usage::MAX_SCANNED_STREAMS;
 use weir_protocol::{
-    Consistency, Fault, Feature, HeadError, ListError, ListFilter, ListPage, ListRequest, StreamName, StreamSummary,
+    Consistency, Feature, HeadFailure, ListFilter, ListPage, ListRequest, StreamFault, StreamName, StreamSummary,
     Timestamp,
 };
 
@@ -37,7 +37,7 @@ pub(crate) async fn page(
     request: ListRequest,
     filter: &ListFilter,
     consistency: Consistency,
-) -> Result<Held<ListPage>, ListError> {
+) -> Result<Held<ListPage>, StreamFault> {
     let context = router.context();
     if *filter != ListFilter::All {
         context.require(Feature::ListFilters)?;
@@ -75,7 +75,7 @@ async fn by_name(
     filter: &ListFilter,
     consistency: Consistency,
     concurrency: usize,
-) -> Result<ListPage, ListError> {
+) -> Result<ListPage, StreamFault> {
     let page = |group: Arc<Group>| async move {
         match filter {
             ListFilter::Level(bytes) => group.reader.list_level(client, request, *bytes, consistency).await,
@@ -113,7 +113,7 @@ async fn updated(
     updated_at: Option<Timestamp>,
     consistency: Consistency,
     concurrency: usize,
-) -> Result<ListPage, Fault> {
+) -> Result<ListPage, StreamFault> {
     router.context().require(Feature::OrderByUpdate)?;
     let part = |group: Arc<Group>| async move {
         // Names spread evenly, so a refusal costs about the limit, however many groups there are.
@@ -131,7 +131,7 @@ async fn updated(
             .list_updated(client, request, updated_at, budget, consistency)
             .await?
         {
-            (_, scanned) if scanned > budget => Err(TOO_MANY_STREAMS),
+            (_, scanned) if scanned > budget => Err(StreamFault::TooManyStreams),
             part => Ok(part),
         }
     };
@@ -145,7 +145,7 @@ async fn updated(
     };
     let (page, scanned) = router.on_all(client, consistency, read_all).await?;
     if scanned > MAX_SCANNED_STREAMS {
-        return Err(TOO_MANY_STREAMS);
+        return Err(StreamFault::TooManyStreams);
     }
     Ok(page)
 }
@@ -157,7 +157,7 @@ async fn forks(
     source: &StreamName,
     mut request: ListRequest,
     consistency: Consistency,
-) -> Result<ListPage, ListError> {
+) -> Result<ListPage, StreamFault> {
     let mut page = ListPage::default();
     let limit = request.limit;
     request.limit = limit.saturating_add(CONCURRENT_LOOKUPS);
@@ -191,7 +191,7 @@ async fn fork(
     source: &StreamName,
     name: StreamName,
     consistency: Consistency,
-) -> Result<Option<StreamSummary>, Fault> {
+) -> Result<Option<StreamSummary>, StreamFault> {
     let asked = &name;
     let metadata = match router
         .on(asked, |group| async move {
@@ -200,8 +200,8 @@ async fn fork(
         .await
     {
         Ok(described) => described.value,
-        Err(HeadError::NotFound | HeadError::Gone) => return Ok(None),
-        Err(HeadError::Fault(fault)) => return Err(fault),
+        Err(HeadFailure::NotFound | HeadFailure::Gone) => return Ok(None),
+        Err(HeadFailure::Fault(fault)) => return Err(fault),
     };
     let is_fork = metadata.fork.as_ref().is_some_and(|(forked, _)| forked == source);
     Ok(is_fork.then_some(StreamSummary { name, metadata }))

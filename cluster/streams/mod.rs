@@ -32,9 +32,9 @@ use weir_protocol::reason::FaultReason;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, Feature,
-    HeadError, Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError,
-    ReadFrom, StreamMetadata, StreamName, TailWatch, TrimError, WriteResult,
+    Append, AppendFailure, Appended, Consistency, Create, CreateFailure, Created, DeleteFailure, Described, Feature,
+    HeadFailure, Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom,
+    StreamFault, StreamMetadata, StreamName, TailWatch, TrimFailure, WriteResult,
 };
 use weir_storage::command;
 use weir_storage::features::tier::{BoundaryQuery, LocalBoundary};
@@ -76,14 +76,14 @@ impl ClusterStreams {
         name: &StreamName,
         mut read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<HeldRead, ReadError> {
+    ) -> Result<HeldRead, ReadFailure> {
         loop {
             let result = match group.reader.read(client, name, read, permit).await {
                 // Only a local replica returns this. Other nodes resolve it themselves.
-                Err(ReadError::Elsewhere) => self.forks.read_inherited(client, group, name, read, permit).await,
+                Err(ReadFailure::Elsewhere) => self.forks.read_inherited(client, group, name, read, permit).await,
                 result => result,
             };
-            if !matches!(result, Err(ReadError::Fault(Fault::Damaged { .. }))) || read.max_bytes <= 1 {
+            if !matches!(result, Err(ReadFailure::Fault(StreamFault::Damaged { .. }))) || read.max_bytes <= 1 {
                 return result;
             }
             // No replica has all of the range, but one may have its beginning.
@@ -98,16 +98,16 @@ impl ClusterStreams {
         name: &StreamName,
         append: Append,
         options: WriteOptions,
-    ) -> WriteResult<Appended, AppendError> {
+    ) -> WriteResult<Appended, AppendFailure> {
         let context = self.router.context();
         if options.is_snapshot {
-            context.require(Feature::Snapshots).map_err(AppendError::Fault)?;
+            context.require(Feature::Snapshots).map_err(AppendFailure::Fault)?;
         }
         if options.has_message_lengths {
-            context.require(Feature::MessageLengths).map_err(AppendError::Fault)?;
+            context.require(Feature::MessageLengths).map_err(AppendFailure::Fault)?;
         }
         if append.is_keep_alive() {
-            context.require(Feature::WriterTimeouts).map_err(AppendError::Fault)?;
+            context.require(Feature::WriterTimeouts).map_err(AppendFailure::Fault)?;
         } else if let Err(refusal) = self.quotas.admit(name, Adds::Bytes).await {
             return self
                 .deduplicate_only(client, name, append, options.precondition, refusal)
@@ -133,7 +133,7 @@ impl ClusterStreams {
     ) -> Result<(Status, Bytes), Malformed> {
         let (name, read) = read_from_pb(&pb::ReadRequest::decode(body)?)?;
         let result = match group.reader.read_local(Client::node(), &name, read, permit).await {
-            Err(ReadError::Elsewhere) => {
+            Err(ReadFailure::Elsewhere) => {
                 self.forks
                     .read_inherited(Client::node(), group, &name, read, permit)
                     .await
@@ -152,19 +152,19 @@ impl ClusterStreams {
         name: &StreamName,
         create: Create,
         options: WriteOptions,
-    ) -> WriteResult<Created, CreateError> {
+    ) -> WriteResult<Created, CreateFailure> {
         let context = self.router.context();
         if options.retention.is_limited() {
-            context.require(Feature::Retention).map_err(CreateError::from)?;
+            context.require(Feature::Retention).map_err(CreateFailure::from)?;
         }
         if options.start_timeout.is_some() {
-            context.require(Feature::StartTimeouts).map_err(CreateError::from)?;
+            context.require(Feature::StartTimeouts).map_err(CreateFailure::from)?;
         }
         if options.writer_timeout.is_some() {
-            context.require(Feature::WriterTimeouts).map_err(CreateError::from)?;
+            context.require(Feature::WriterTimeouts).map_err(CreateFailure::from)?;
         }
         if options.has_message_lengths {
-            context.require(Feature::MessageLengths).map_err(CreateError::from)?;
+            context.require(Feature::MessageLengths).map_err(CreateFailure::from)?;
         }
         if options.precondition.incarnation.is_none()
             && let Err(refusal) = self.admit_stream(name).await
@@ -182,7 +182,7 @@ impl ClusterStreams {
     }
 
     /// Whether the disks and the quotas allow another stream.
-    async fn admit_stream(&self, name: &StreamName) -> Result<(), Fault> {
+    async fn admit_stream(&self, name: &StreamName) -> Result<(), StreamFault> {
         if self.router.group(name).is_ok_and(|group| !group.leader.admit_stream()) {
             return Err(FaultReason::DiskLimit.fault());
         }
@@ -195,7 +195,7 @@ impl ClusterStreams {
         name: &StreamName,
         append: Append,
         options: WriteOptions,
-    ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
+    ) -> impl Future<Output = WriteResult<Appended, AppendFailure>> + Send {
         let may_exceed_quota = || !append.payload.is_empty() && !self.quotas.admits(name, Adds::Bytes);
         let needs_version = options.is_snapshot || options.has_message_lengths || append.is_keep_alive();
         if needs_version || may_exceed_quota() {
@@ -210,7 +210,7 @@ impl ClusterStreams {
         client: &Client,
         name: &StreamName,
         precondition: Precondition,
-    ) -> WriteResult<(), DeleteError> {
+    ) -> WriteResult<(), DeleteFailure> {
         let delete = command::Delete::new(name.clone());
         self.router.write(client, name, delete, precondition).await
     }
@@ -221,7 +221,7 @@ impl ClusterStreams {
         name: &StreamName,
         before: ReadFrom,
         precondition: Precondition,
-    ) -> WriteResult<Offset, TrimError> {
+    ) -> WriteResult<Offset, TrimFailure> {
         trim::trim(client, self, name, before, precondition).await
     }
 
@@ -230,19 +230,24 @@ impl ClusterStreams {
         client: &Client,
         name: &StreamName,
         part: Part,
-    ) -> WriteResult<Imported, CreateError> {
+    ) -> WriteResult<Imported, CreateFailure> {
         let may_create = part.incarnation.is_none() && part.offset == part.start;
         if may_create || !part.payload.is_empty() {
             let adds = if may_create { Adds::Stream } else { Adds::Bytes };
-            self.quotas.admit(name, adds).await.map_err(CreateError::from)?;
+            self.quotas.admit(name, adds).await.map_err(CreateFailure::from)?;
         }
         let context = self.router.context();
-        context.require(Feature::Imports).map_err(CreateError::from)?;
+        context.require(Feature::Imports).map_err(CreateFailure::from)?;
         let import = command::Import::new(name.clone(), part);
         self.router.propose(client, name, import).await
     }
 
-    pub(crate) async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateError> {
+    pub(crate) async fn cancel_import(
+        &self,
+        client: &Client,
+        name: &StreamName,
+        id: &str,
+    ) -> Result<(), CreateFailure> {
         self.router.context().require(Feature::Imports)?;
         let cancel = command::CancelImport::new(name.clone(), id.to_owned());
         self.router.propose(client, name, cancel).await?
@@ -253,7 +258,7 @@ impl ClusterStreams {
         client: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadError> {
+    ) -> Result<Described<StreamMetadata>, HeadFailure> {
         self.router
             .on(name, |group| async move {
                 group.reader.head(client, name, consistency).await
@@ -261,7 +266,7 @@ impl ClusterStreams {
             .await
     }
 
-    pub(crate) async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
+    pub(crate) async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
         let routed = |read| {
             self.router.on(name, move |group| async move {
                 self.read_from(client, &group, name, read, &mut MemoryPermit::default())
@@ -274,7 +279,7 @@ impl ClusterStreams {
             Err(error)
                 if read.consistency == Consistency::Eventual
                     && matches!(read.from, ReadFrom::At(_))
-                    && !matches!(error, ReadError::Fault(_)) =>
+                    && !matches!(error, ReadFailure::Fault(_)) =>
             {
                 let consistency = Consistency::Linearizable;
                 Box::pin(routed(Read { consistency, ..read })).await
@@ -301,7 +306,7 @@ impl ClusterStreams {
         position.and_then(Offset::new)
     }
 
-    pub(crate) async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, Fault> {
+    pub(crate) async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, StreamFault> {
         usage::of_path(client, self, path).await
     }
 
@@ -311,7 +316,7 @@ impl ClusterStreams {
             .is_ok_and(|group| group.leader.may_miss_changes())
     }
 
-    pub(crate) async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
+    pub(crate) async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadFailure> {
         let slot = weir_protocol::slot::of_name(name.as_str());
         let watch = |group: Arc<Group>| {
             // A fence ends only the watches that already exist, so check for one after subscribing.
@@ -330,7 +335,7 @@ impl ClusterStreams {
         request: ListRequest,
         filter: &ListFilter,
         consistency: Consistency,
-    ) -> Result<Held<ListPage>, ListError> {
+    ) -> Result<Held<ListPage>, StreamFault> {
         list::page(client, &self.router, request, filter, consistency).await
     }
 }

@@ -6,8 +6,8 @@ use parking_lot::RwLock;
 use weir_budget::Client;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, Fault, HeadError, Offset, Payload,
-    Precondition, StreamName, Unmet, WriteError, WriteResult,
+    Append, AppendFailure, Appended, Consistency, Create, CreateFailure, Created, HeadFailure, Offset, Payload,
+    Precondition, StreamFault, StreamName, Unmet, WriteError, WriteResult,
 };
 use weir_storage::command;
 use weir_storage::features::retention::{PolicyState, Totals, prefixes};
@@ -152,14 +152,14 @@ impl Quotas {
         !policies.may_refuse || prefixes(name.as_str()).all(has_room)
     }
 
-    pub(super) async fn admit(&self, name: &StreamName, adds: Adds) -> Result<(), Fault> {
+    pub(super) async fn admit(&self, name: &StreamName, adds: Adds) -> Result<(), StreamFault> {
         if self.admits(name, adds) {
             return Ok(());
         }
         for path in Vec::from_iter(prefixes(name.as_str())) {
             if let Some((limit, unit)) = self.of_path(path).await.and_then(|quota| quota.reached(adds)) {
                 let prefix = if path.is_empty() { "/" } else { path }.to_owned();
-                return Err(Fault::QuotaExceeded { prefix, limit, unit });
+                return Err(StreamFault::QuotaExceeded { prefix, limit, unit });
             }
         }
         Ok(())
@@ -198,13 +198,13 @@ impl ClusterStreams {
         name: &StreamName,
         create: Create,
         mut options: WriteOptions,
-        refusal: Fault,
-    ) -> WriteResult<Created, CreateError> {
-        let refusal = Err(CreateError::Fault(refusal).into());
+        refusal: StreamFault,
+    ) -> WriteResult<Created, CreateFailure> {
+        let refusal = Err(CreateFailure::Fault(refusal).into());
         let incarnation = match self.head(client, name, Consistency::Linearizable).await {
             Ok(stream) => stream.incarnation,
-            Err(HeadError::NotFound | HeadError::Gone) => return refusal,
-            Err(HeadError::Fault(fault)) => return Err(CreateError::Fault(fault).into()),
+            Err(HeadFailure::NotFound | HeadFailure::Gone) => return refusal,
+            Err(HeadFailure::Fault(fault)) => return Err(CreateFailure::Fault(fault).into()),
         };
         options.precondition = Precondition {
             incarnation: Some(incarnation),
@@ -225,9 +225,9 @@ impl ClusterStreams {
         name: &StreamName,
         append: Append,
         precondition: Precondition,
-        refusal: Fault,
-    ) -> WriteResult<Appended, AppendError> {
-        let refusal = Err(AppendError::Fault(refusal).into());
+        refusal: StreamFault,
+    ) -> WriteResult<Appended, AppendFailure> {
+        let refusal = Err(AppendFailure::Fault(refusal).into());
         if append.producer.is_none() {
             return refusal;
         }
@@ -241,7 +241,7 @@ impl ClusterStreams {
         };
         let probe = command::Append::new(name.clone(), probe);
         match self.router.write(client, name, probe, impossible_tail).await {
-            Err(WriteError::Unmet(Unmet::Tail(_)) | WriteError::Failed(AppendError::SequenceGap { .. })) => refusal,
+            Err(WriteError::Unmet(Unmet::Tail(_)) | WriteError::Failed(AppendFailure::SequenceGap { .. })) => refusal,
             result => result,
         }
     }

@@ -6,9 +6,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_budget::{Client, Held};
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::reason::FaultReason;
-use weir_protocol::usage::{MAX_SCANNED_STREAMS, PrefixUsage, TOO_MANY_STREAMS};
-use weir_protocol::{Consistency, Fault, Feature};
+use weir_protocol::usage::{MAX_SCANNED_STREAMS, PrefixUsage};
+use weir_protocol::{Consistency, Feature, StreamFault};
 use weir_storage::features::retention::{Totals, Usage, UsageQuery};
 
 use super::ClusterStreams;
@@ -20,13 +19,13 @@ use crate::replicas::Router;
 /// The memory of a prefix and its totals, beside its name.
 const PREFIX_BYTES: u64 = 160;
 
-/// Reads the record of each stream. Fails with [`TOO_MANY_STREAMS`] beyond `max_streams`.
+/// Reads the record of each stream. Fails with [`StreamFault::TooManyStreams`] beyond `max_streams`.
 pub(crate) async fn add_up(
     client: &Client,
     router: &Router,
     query: &UsageQuery,
     max_streams: u64,
-) -> Result<Held<Usage>, Fault> {
+) -> Result<Held<Usage>, StreamFault> {
     router.context().require(Feature::Retention)?;
     let within = |max_bytes| {
         let add_up = move |groups| add_up_groups(client, groups, query.clone(), max_streams, max_bytes);
@@ -42,7 +41,7 @@ async fn add_up_groups(
     mut query: UsageQuery,
     max_streams: u64,
     max_bytes: u64,
-) -> Result<Bounded<Usage>, Fault> {
+) -> Result<Bounded<Usage>, StreamFault> {
     let mut sum = Bounded {
         value: Usage::default(),
         bytes: 0,
@@ -59,7 +58,7 @@ async fn add_up_groups(
             let usage = &mut sum.value;
             usage.merge(page, query.ranked);
             if usage.total.streams > max_streams {
-                return Err(TOO_MANY_STREAMS);
+                return Err(StreamFault::TooManyStreams);
             }
             while usage.prefixes.len() as u64 * prefix_bytes > max_bytes {
                 usage.prefixes.pop_last();
@@ -80,7 +79,7 @@ async fn add_up_groups(
 
 impl ClusterStreams {
     /// The totals of all streams of one group. Reads the record of each.
-    pub(crate) async fn totals_of(group: &Group) -> Result<Totals, Fault> {
+    pub(crate) async fn totals_of(group: &Group) -> Result<Totals, StreamFault> {
         let mut query = UsageQuery::default();
         let mut totals = Totals::default();
         loop {
@@ -94,7 +93,7 @@ impl ClusterStreams {
     }
 }
 
-async fn page(client: &Client, group: &Group, query: &UsageQuery) -> Result<Usage, Fault> {
+async fn page(client: &Client, group: &Group, query: &UsageQuery) -> Result<Usage, StreamFault> {
     let result = local_page(group, query.clone()).await;
     let remote = |_| group.remote.ask(client, Method::Usage, query, READ_TIMEOUT);
     group
@@ -103,7 +102,7 @@ async fn page(client: &Client, group: &Group, query: &UsageQuery) -> Result<Usag
         .await
 }
 
-async fn local_page(group: &Group, query: UsageQuery) -> Result<Usage, Fault> {
+async fn local_page(group: &Group, query: UsageQuery) -> Result<Usage, StreamFault> {
     group
         .reader
         .read_in(Scope::Whole, move |storage, now| storage.usage(&query, now))
@@ -116,7 +115,11 @@ pub(crate) async fn serve_usage(group: &Group, body: Bytes) -> Result<(Status, B
 }
 
 /// The usage below a path, for a client. If the path has too many streams to scan, returns the running totals of its quota.
-pub(super) async fn of_path(client: &Client, streams: &ClusterStreams, path: &str) -> Result<Held<PrefixUsage>, Fault> {
+pub(super) async fn of_path(
+    client: &Client,
+    streams: &ClusterStreams,
+    path: &str,
+) -> Result<Held<PrefixUsage>, StreamFault> {
     let query = UsageQuery {
         prefix: path.to_owned(),
         ..UsageQuery::default()
@@ -134,7 +137,7 @@ pub(super) async fn of_path(client: &Client, streams: &ClusterStreams, path: &st
             usage.truncated = scanned.truncated;
             scanned.total
         }
-        (Err(fault), Some(quota)) if FaultReason::TooManyStreams.caused(&fault) => {
+        (Err(StreamFault::TooManyStreams), Some(quota)) => {
             usage.truncated = true;
             quota.used
         }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use weir_budget::Held;
-use weir_protocol::{Consistency, Feature, Offset, Read, ReadError, ReadFrom, StreamName};
+use weir_protocol::{Consistency, Feature, Offset, Read, ReadFailure, ReadFrom, StreamName};
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{
     Ack, Acknowledge, Acknowledgement, Action, Code, Fence, MAX_STREAMS, MAX_WAKE_STREAMS, Now, Refusal, Response,
-    Rules, StreamPosition, StreamPositions, Subscription, Wake, WakeToken,
+    Rules, StreamPosition, StreamPositions, Subscription, SubscriptionFailure, Wake, WakeToken,
 };
 
 use super::positions::{Policy, name_of, unwatched};
@@ -32,14 +32,11 @@ impl Service {
         token: &str,
         report: Acknowledgement,
         is_callback: bool,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, SubscriptionFailure> {
         let token = self.authenticate_report(id, token, &report).await?;
         // A short-lived JWT may expire during the work. Its worker can finish, but not extend the lease.
         if !report.done && token.expires_at.is_some_and(|end| self.wall_seconds() >= end) {
-            return Err(Refusal::new(
-                Code::TokenInvalid,
-                "the token or JWT that claimed the wake has expired",
-            ));
+            return Err(Refusal::new(Code::TokenInvalid, "the token or JWT that claimed the wake has expired").into());
         }
         let ack = |(stream, offset): (StreamName, Offset)| Ack {
             stream: stream.to_string(),
@@ -78,13 +75,18 @@ impl Service {
         Ok(has_next_wake)
     }
 
-    async fn apply_acks(&self, request: &AckRequest<'_>, acks: &[Ack], done: bool) -> Result<bool, Refusal> {
+    async fn apply_acks(
+        &self,
+        request: &AckRequest<'_>,
+        acks: &[Ack],
+        done: bool,
+    ) -> Result<bool, SubscriptionFailure> {
         let (subscription, action) = self.prepare_acks(request, acks, done).await?;
         // The action has a position for each link.
         let _memory = subscription.map(drop);
         match self.command(request.id, action).await? {
             Response::NextWake(next) => Ok(next),
-            other => Err(unexpected(&other)),
+            other => Err(unexpected(&other).into()),
         }
     }
 
@@ -94,7 +96,7 @@ impl Service {
         request: &AckRequest<'_>,
         acks: &[Ack],
         done: bool,
-    ) -> Result<(Held<Subscription>, Action), Refusal> {
+    ) -> Result<(Held<Subscription>, Action), SubscriptionFailure> {
         let mut streams: BTreeSet<String> = acks.iter().map(|ack| ack.stream.clone()).collect();
         let selection = Selection::Named(streams.iter().cloned().collect());
         let found = self.find_with_totals(request.id, &selection).await?;
@@ -102,10 +104,7 @@ impl Service {
         // A worker must be able to acknowledge all that its wake names.
         let limit = MAX_STREAMS.max(subscription.link_count());
         if request.ack_count > limit {
-            return Err(Refusal::new(
-                Code::InvalidRequest,
-                format!("acks may have at most {limit} items"),
-            ));
+            return Err(Refusal::new(Code::InvalidRequest, format!("acks may have at most {limit} items")).into());
         }
         subscription.check_worker(&request.fence, request.is_callback)?;
         self.require_active(&subscription)?;
@@ -113,7 +112,7 @@ impl Service {
         // read.
         if let Some(ack) = acks.iter().find(|ack| !subscription.links.contains_key(&ack.stream)) {
             let text = format!("'{}' is not linked to the subscription", ack.stream);
-            return Err(Refusal::new(Code::InvalidOffset, text));
+            return Err(Refusal::new(Code::InvalidOffset, text).into());
         }
         // The worker may have read beyond the known tail, and ending the wake needs to know whether more data is pending. With
         // a backlog there is, and the next claim reads the positions.
@@ -141,7 +140,12 @@ impl Service {
         Ok((subscription, Action::Acknowledge(acknowledge)))
     }
 
-    pub(super) async fn release(&self, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
+    pub(super) async fn release(
+        &self,
+        id: &str,
+        token: &str,
+        report: Acknowledgement,
+    ) -> Result<(), SubscriptionFailure> {
         let fence = self.authenticate_report(id, token, &report).await?.fence;
         let subscription = self.load(id, Selection::Active).await?;
         subscription.check_worker(&fence, false)?;
@@ -159,15 +163,20 @@ impl Service {
         }
         match self.command(id, Action::Release(fence)).await {
             // Recreating a stream has just ended the wake.
-            Err(refusal) if is_current && refusal.code == Code::Fenced => Ok(()),
+            Err(refusal) if is_current && refusal.code() == Code::Fenced => Ok(()),
             released => released.map(drop),
         }
     }
 
-    async fn authenticate_report(&self, id: &str, token: &str, report: &Acknowledgement) -> Result<WakeToken, Refusal> {
+    async fn authenticate_report(
+        &self,
+        id: &str,
+        token: &str,
+        report: &Acknowledgement,
+    ) -> Result<WakeToken, SubscriptionFailure> {
         let token = self.authenticate(id, token).await?;
         if token.fence.generation != report.generation || token.fence.wake_id != report.wake_id {
-            return Err(Refusal::new(Code::Fenced, "the token belongs to another wake"));
+            return Err(Refusal::new(Code::Fenced, "the token belongs to another wake").into());
         }
         Ok(token)
     }
@@ -178,10 +187,10 @@ impl Service {
         subscription: &mut Held<Subscription>,
         acks: &[Ack],
         seen: &StreamPositions,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), SubscriptionFailure> {
         let refused = |ack: &Ack| {
             let text = format!("the offset for '{}' was not returned by that stream", ack.stream);
-            Refusal::new(Code::InvalidOffset, text)
+            SubscriptionFailure::from(Refusal::new(Code::InvalidOffset, text))
         };
         if let Some(ack) = acks.iter().find(|ack| ack.position == Offset::MAX.position()) {
             return Err(refused(ack));
@@ -216,8 +225,8 @@ impl Service {
                 renews: false,
             };
             match Box::pin(self.streams().read(&self.client, &name_of(&ack.stream)?, read)).await {
-                Err(ReadError::OffsetInvalid) => Err(refused(&ack)),
-                Err(ReadError::Fault(fault)) => Err(fault.into()),
+                Err(ReadFailure::OffsetInvalid) => Err(refused(&ack)),
+                Err(ReadFailure::Fault(fault)) => Err(fault.into()),
                 _ => Ok(()),
             }
         });

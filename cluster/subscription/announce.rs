@@ -1,21 +1,21 @@
 //! Delivers the wake of a pull subscription, as an event in its wake stream.
 
 use bytes::Bytes;
-use weir_protocol::{Append, AppendError, ContentType, Payload, Precondition, ProducerHeaders, json};
+use weir_protocol::{Append, AppendFailure, ContentType, Payload, Precondition, ProducerHeaders, json};
 use weir_storage::command::{self, unconditional};
-use weir_subscription::{Action, Deliver, Delivery, PRODUCER_PREFIX, Refusal, Subscription, Wake, event};
+use weir_subscription::{Action, Deliver, Delivery, PRODUCER_PREFIX, Subscription, SubscriptionFailure, Wake, event};
 
 use super::positions::name_of;
 use super::{Service, counters};
 
 impl Service {
     /// Appends the event to the wake stream. Producer headers make retries idempotent.
-    pub(super) async fn announce(&self, subscription: &Subscription, wake: &Wake) -> Result<(), Refusal> {
+    pub(super) async fn announce(&self, subscription: &Subscription, wake: &Wake) -> Result<(), SubscriptionFailure> {
         let failure = match self.suspended(subscription) {
             Some(reason) => Some(reason),
             None => match self.append_event(subscription, wake).await {
                 Ok(()) => None,
-                Err(AppendError::Fault(fault)) => return Err(fault.into()),
+                Err(AppendFailure::Fault(fault)) => return Err(fault.into()),
                 Err(error) => Some(format!("the event was not appended to the wake stream: {error}")),
             },
         };
@@ -40,9 +40,9 @@ impl Service {
         self.command(&subscription.id, Action::Deliver(deliver)).await.map(drop)
     }
 
-    async fn append_event(&self, subscription: &Subscription, wake: &Wake) -> Result<(), AppendError> {
+    async fn append_event(&self, subscription: &Subscription, wake: &Wake) -> Result<(), AppendFailure> {
         let name = subscription.config.wake_stream.as_deref().unwrap_or_default();
-        let name = name_of(name).map_err(|_| AppendError::NotFound)?;
+        let name = name_of(name).map_err(|_| AppendFailure::NotFound)?;
         let now = self.router().context().time.wall();
         let event = Bytes::from(event(subscription, wake, now).to_string());
         let mut content_type = ContentType::parse("application/json").ok();
@@ -72,11 +72,11 @@ impl Service {
                 .router()
                 .write(&self.client, &name, append, Precondition::default());
             match written.await.map_err(unconditional) {
-                Ok(_) | Err(AppendError::EpochFenced { .. }) => return Ok(()),
+                Ok(_) | Err(AppendFailure::EpochFenced { .. }) => return Ok(()),
                 // An earlier attempt was not applied, or the wake stream was recreated.
-                Err(AppendError::SequenceGap { expected, .. }) if expected < seq => seq = expected,
-                Err(AppendError::EpochMustStartAtZero) if seq > 0 => seq = 0,
-                Err(AppendError::ContentTypeMismatch(other)) if is_json => content_type = Some(other),
+                Err(AppendFailure::SequenceGap { expected, .. }) if expected < seq => seq = expected,
+                Err(AppendFailure::EpochMustStartAtZero) if seq > 0 => seq = 0,
+                Err(AppendFailure::ContentTypeMismatch(other)) if is_json => content_type = Some(other),
                 Err(error) => return Err(error),
             }
         }

@@ -3,7 +3,7 @@
 
 use prost::Message as _;
 use weir_storage::features::subscriptions::Selection;
-use weir_subscription::{Answer, Refusal, Subscription};
+use weir_subscription::{Answer, Subscription, SubscriptionFailure};
 
 use super::Service;
 use crate::control::in_use;
@@ -25,7 +25,7 @@ impl Service {
             .push(topic(subscription), Entry { at, value }, KEPT_RESPONSES);
     }
 
-    pub(super) async fn last_responses(&self, id: &str) -> Result<Vec<Answer>, Refusal> {
+    pub(super) async fn last_responses(&self, id: &str) -> Result<Vec<Answer>, SubscriptionFailure> {
         self.check(id)?;
         let mut subscription = self.load(id, Selection::Head).await?;
         let topic = topic(&subscription);

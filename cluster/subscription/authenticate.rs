@@ -4,7 +4,7 @@ use ring::hmac;
 use weir_meta::TokenInfo;
 use weir_protocol::Feature;
 use weir_storage::features::subscriptions::Selection;
-use weir_subscription::{Code, Owner, Refusal, TokenKey, WakeToken};
+use weir_subscription::{Code, Owner, Refusal, SubscriptionFailure, TokenKey, WakeToken};
 
 use super::Service;
 
@@ -42,15 +42,12 @@ impl Service {
 
     /// Verifies a token. A forged one is rejected without reading the subscription, so the error reveals nothing about
     /// it.
-    pub(super) async fn authenticate(&self, id: &str, text: &str) -> Result<WakeToken, Refusal> {
+    pub(super) async fn authenticate(&self, id: &str, text: &str) -> Result<WakeToken, SubscriptionFailure> {
         self.check(id)?;
         let key = self.token_key().await?;
         if let Some(token) = key.open(id, text) {
             if self.is_revoked(&token) {
-                return Err(Refusal::new(
-                    Code::TokenInvalid,
-                    "the token that claimed the wake was revoked",
-                ));
+                return Err(Refusal::new(Code::TokenInvalid, "the token that claimed the wake was revoked").into());
             }
             return Ok(token);
         }
@@ -59,7 +56,7 @@ impl Service {
         let fence = key.verify(text).ok_or_else(invalid)?;
         let login = match self.find(id, Selection::Head).await? {
             Some(subscription) if subscription.number == fence.number => subscription.value.owner,
-            _ => return Err(invalid()),
+            _ => return Err(invalid().into()),
         };
         Ok(WakeToken {
             fence,

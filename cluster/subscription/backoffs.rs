@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use weir_subscription::Refusal;
+
+use weir_subscription::SubscriptionFailure;
 
 use crate::background::Backoff;
 use crate::limits::{FAILURE_REPORTED_AFTER, MAX_PAUSES, PAUSE_FORGOTTEN_AFTER, SUBSCRIPTION_PAUSE};
@@ -57,7 +58,7 @@ impl<K: Ord> Backoffs<K> {
     }
 
     /// Records a failure. Concurrent failures of one step count once.
-    pub(super) fn fail(&self, key: K, refusal: &Refusal) {
+    pub(super) fn fail(&self, key: K, refusal: &SubscriptionFailure) {
         let now = Instant::now();
         let mut state = self.state.lock();
         if state.backoffs.len() >= MAX_PAUSES && !state.backoffs.contains_key(&key) {
@@ -110,7 +111,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn backoff_grows_with_each_failure() {
         let backoffs = Backoffs::new("a step", Duration::from_millis(300));
-        let refusal = Refusal::new(Code::Unavailable, "");
+        let refusal = SubscriptionFailure::from(weir_subscription::Refusal::new(Code::Unavailable, ""));
         for delay in [100, 200, 300, 300] {
             backoffs.fail(7, &refusal);
             // A concurrent failure does not extend the backoff.

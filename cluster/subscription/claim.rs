@@ -6,6 +6,7 @@ use weir_protocol::Feature;
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{
     Action, Claim, Claimed, Code, Linked, MAX_WAKE_STREAMS, Owner, Refusal, StreamPositions, Subscription,
+    SubscriptionFailure,
 };
 
 use super::Service;
@@ -20,7 +21,7 @@ impl Service {
         expires_at: Option<u64>,
         id: &str,
         worker: String,
-    ) -> Result<Held<Claimed>, Refusal> {
+    ) -> Result<Held<Claimed>, SubscriptionFailure> {
         let mut token = self.bind(login, expires_at);
         let mut stored = self.load(id, Selection::Active).await?;
         let names_quiet_links =
@@ -61,7 +62,7 @@ impl Service {
         };
         let claimed = match claim(seen).await {
             // The lease has ended or the pending streams are gone, and the others have not been checked yet.
-            Err(refusal) if (is_refused || is_pending) && refusal.code == Code::NoPendingWork => {
+            Err(refusal) if (is_refused || is_pending) && refusal.code() == Code::NoPendingWork => {
                 claim(memory.followed_by(self.barrier(id)).await?).await?
             }
             claimed => claimed?,
@@ -97,7 +98,7 @@ impl Service {
     }
 
     /// Makes every acknowledged append visible: delivers the notifications in flight, then reads the unwatched streams.
-    async fn barrier(&self, id: &str) -> Result<Held<StreamPositions>, Refusal> {
+    async fn barrier(&self, id: &str) -> Result<Held<StreamPositions>, SubscriptionFailure> {
         self.catch_up(id).await?;
         let loaded = timeout(READ_TIMEOUT, self.load_with_all_unwatched(id)).await;
         let stored = loaded.map_err(|_| {
@@ -113,7 +114,7 @@ impl Service {
     }
 
     /// A read has only a page of the unwatched links. So this waits until the leader has watched the others, or has found work.
-    async fn load_with_all_unwatched(&self, id: &str) -> Result<Held<Subscription>, Refusal> {
+    async fn load_with_all_unwatched(&self, id: &str) -> Result<Held<Subscription>, SubscriptionFailure> {
         loop {
             let stored = self.load(id, Selection::Active).await?;
             let unwatched = stored.links.values().filter(|link| !link.watched);

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use tokio::time::Instant;
 use weir_budget::Held;
 use weir_protocol::Feature;
-use weir_storage::features::subscriptions::{Selection, is_still_deleting};
+use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{
-    Action, Command, Config, Create, Created, Owner, Refusal, StreamPosition, StreamPositions, Subscription,
+    Action, Command, Config, Create, Created, Owner, StreamPosition, StreamPositions, Subscription, SubscriptionFailure,
 };
 
 use super::Service;
@@ -31,7 +31,7 @@ impl Service {
         id: &str,
         mut config: Config,
         base_url: &str,
-    ) -> Result<Held<Created>, Refusal> {
+    ) -> Result<Held<Created>, SubscriptionFailure> {
         let mut spellings = std::mem::take(&mut config.spellings);
         let lints = config.lints.take().unwrap_or_default();
         // Any link may be the reason why it is suspended.
@@ -107,12 +107,12 @@ impl Service {
     }
 
     /// Proposes a create, again and again while that removes the links of a deleted subscription with its id.
-    async fn propose_create(&self, command: Command) -> Result<Subscription, Refusal> {
+    async fn propose_create(&self, command: Command) -> Result<Subscription, SubscriptionFailure> {
         let slot = weir_protocol::slot::of_control_path(&command.key);
         let deadline = Instant::now() + LEFTOVERS_TIMEOUT;
         loop {
             match self.propose_to(slot, command.clone()).await {
-                Err(refusal) if is_still_deleting(&refusal) && Instant::now() < deadline => {}
+                Err(SubscriptionFailure::StillDeleting) if Instant::now() < deadline => {}
                 response => return subscription_of(response?),
             }
         }

@@ -11,9 +11,10 @@ use tokio::time::{Instant, sleep};
 use weir_budget::Held;
 use weir_protocol::Consistency;
 use weir_storage::contract::Storage;
-use weir_storage::features::subscriptions::{self, Queue, QueueEntry, Selection, is_still_deleting};
+use weir_storage::features::subscriptions::{self, Queue, QueueEntry, Selection};
 use weir_subscription::{
-    Acknowledge, Action, Code, Linked, Nothing, Notification, Refusal, StreamPositions, Subscription, Watching,
+    Acknowledge, Action, Code, Linked, Nothing, Notification, Refusal, StreamPositions, Subscription,
+    SubscriptionFailure, Watching,
 };
 
 use super::pattern::is_gone;
@@ -33,11 +34,11 @@ const STEPS: u32 = 2;
 
 impl Service {
     /// Removes the traces from one group. Its notifications of deleted streams must have been delivered.
-    pub(crate) async fn forget_deleted(&self, group: &Group) -> Result<(), Refusal> {
+    pub(crate) async fn forget_deleted(&self, group: &Group) -> Result<(), SubscriptionFailure> {
         self.forget_subscriptions(group).await?;
         self.forget_links(group).await?;
         let began = Instant::now();
-        let mut first_failure: Result<(), Refusal> = Ok(());
+        let mut first_failure: Result<(), SubscriptionFailure> = Ok(());
         let mut ids = ops::ids(group, None).await?;
         while let Some(last) = ids.last().cloned() {
             let steps = stream::iter(ids).map(|id| self.forget_all_streams(group, id, began));
@@ -51,7 +52,7 @@ impl Service {
     }
 
     /// Removes the links that deleted subscriptions have left. Such a subscription is due until the last one is gone.
-    async fn forget_links(&self, group: &Group) -> Result<(), Refusal> {
+    async fn forget_links(&self, group: &Group) -> Result<(), SubscriptionFailure> {
         let mut after = String::new();
         loop {
             let is_next = move |(at, id): &QueueEntry| *at > 0 || *id > after;
@@ -60,7 +61,7 @@ impl Service {
             };
             while self.find(&id, Selection::Head).await?.is_none() {
                 match self.propose(group, &id, Action::Expire(Nothing {})).await {
-                    Err(refusal) if is_still_deleting(&refusal) => {}
+                    Err(SubscriptionFailure::StillDeleting) => {}
                     Err(refusal) if !is_gone(&refusal) => return Err(refusal),
                     _ => break,
                 }
@@ -69,7 +70,7 @@ impl Service {
         }
     }
 
-    async fn forget_all_streams(&self, group: &Group, id: String, began: Instant) -> Result<(), Refusal> {
+    async fn forget_all_streams(&self, group: &Group, id: String, began: Instant) -> Result<(), SubscriptionFailure> {
         let mut after = String::new();
         while let Some(page) =
             ops::subscription(&self.client, group, &id, Selection::After(after), Consistency::Eventual).await?
@@ -83,7 +84,7 @@ impl Service {
     }
 
     /// Removes the watches and patterns of subscriptions that do not exist.
-    async fn forget_subscriptions(&self, group: &Group) -> Result<(), Refusal> {
+    async fn forget_subscriptions(&self, group: &Group) -> Result<(), SubscriptionFailure> {
         let mut next = Some(String::new());
         while let Some(from) = next {
             let read = move |store: &dyn Storage| subscriptions::registrations(store, &from, COUNT_PAGE_ENTRIES);
@@ -123,11 +124,14 @@ impl Service {
     }
 
     /// Returns those of the subscriptions that no longer exist. They are given by id and number.
-    async fn deleted_among(&self, subscriptions: BTreeSet<(String, u64)>) -> Result<BTreeSet<(String, u64)>, Refusal> {
+    async fn deleted_among(
+        &self,
+        subscriptions: BTreeSet<(String, u64)>,
+    ) -> Result<BTreeSet<(String, u64)>, SubscriptionFailure> {
         let check = |(id, number): (String, u64)| async move {
             let stored = self.find(&id, Selection::Head).await?;
             let is_deleted = stored.is_none_or(|stored| stored.number != number);
-            Ok::<_, Refusal>(is_deleted.then_some((id, number)))
+            Ok::<_, SubscriptionFailure>(is_deleted.then_some((id, number)))
         };
         let checked = stream::iter(subscriptions)
             .map(check)
@@ -136,7 +140,11 @@ impl Service {
     }
 
     /// Returns once the subscription names none of the streams that were gone when this began.
-    async fn forget_streams(&self, mut subscription: Held<Subscription>, began: Instant) -> Result<(), Refusal> {
+    async fn forget_streams(
+        &self,
+        mut subscription: Held<Subscription>,
+        began: Instant,
+    ) -> Result<(), SubscriptionFailure> {
         let mut names = unconfirmed_names(&subscription);
         // The wake may name streams whose links are on other pages.
         if names.iter().any(|name| !subscription.links.contains_key(name)) {
@@ -164,12 +172,12 @@ impl Service {
                 let text = format!(
                     "the subscription '{id}' still refers to a deleted stream, because a worker holds its wake"
                 );
-                return Err(Refusal::new(Code::AlreadyClaimed, text));
+                return Err(Refusal::new(Code::AlreadyClaimed, text).into());
             }
             if let Some(action) = next_step(&subscription, &gone, began.elapsed())
                 && let Err(refusal) = self.command(&id, action).await
                 && !is_gone(&refusal)
-                && refusal.code != Code::Fenced
+                && refusal.code() != Code::Fenced
             {
                 return Err(refusal);
             }

@@ -8,14 +8,14 @@ use weir_budget::Held;
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Feature};
 use weir_storage::features::subscriptions::Selection;
-use weir_subscription::{ListOptions, Page, Refusal, StreamPosition, Subscription};
+use weir_subscription::{ListOptions, Page, StreamPosition, Subscription, SubscriptionFailure};
 
 use super::positions::Policy;
 use super::{Service, ops};
 use crate::group::{Bounded, Group};
 
 impl Service {
-    pub(super) async fn get(&self, id: &str) -> Result<Held<Subscription>, Refusal> {
+    pub(super) async fn get(&self, id: &str) -> Result<Held<Subscription>, SubscriptionFailure> {
         let mut subscription = self.load(id, Selection::All).await?;
         self.describe(std::slice::from_mut(&mut subscription.value), Consistency::Linearizable)
             .await;
@@ -28,7 +28,7 @@ impl Service {
         after: Option<&str>,
         limit: usize,
         options: &ListOptions,
-    ) -> Result<Held<Page>, Refusal> {
+    ) -> Result<Held<Page>, SubscriptionFailure> {
         self.check("list")?;
         if options.linked_to.is_some() {
             self.require(Feature::SubscriptionOptions, "lists by stream")?;
@@ -71,7 +71,7 @@ impl Service {
     }
 
     /// Gives a subscription whose links did not fit into its group's share of the memory a page of its own.
-    async fn end_at_cut(&self, page: &mut Held<Page>) -> Result<(), Refusal> {
+    async fn end_at_cut(&self, page: &mut Held<Page>) -> Result<(), SubscriptionFailure> {
         let Some(cut) = page
             .subscriptions
             .iter()

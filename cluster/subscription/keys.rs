@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::time::Instant;
 use weir_protocol::Feature;
-use weir_subscription::{Action, Code, Refusal, Secrets, Seed, TokenKey};
+use weir_subscription::{Action, Code, Refusal, Secrets, Seed, SubscriptionFailure, TokenKey};
 
 use super::{Service, ops};
 use crate::limits::KEYS_REREAD_AFTER;
@@ -31,11 +31,12 @@ pub struct NextKey {
     pub signs_in_ms: u64,
 }
 
-fn random_key() -> Result<[u8; 32], Refusal> {
+fn random_key() -> Result<[u8; 32], SubscriptionFailure> {
     let mut bytes = [0; 32];
     let generated = SystemRandom::new().fill(&mut bytes);
     let failed = |_| Refusal::new(Code::Internal, "the system's random number generator failed");
-    generated.map(|()| bytes).map_err(failed)
+    generated.map_err(failed)?;
+    Ok(bytes)
 }
 
 impl SecretsCache {
@@ -61,7 +62,7 @@ impl Service {
     }
 
     /// The key that signs and verifies wake tokens.
-    pub(super) async fn token_key(&self) -> Result<TokenKey, Refusal> {
+    pub(super) async fn token_key(&self) -> Result<TokenKey, SubscriptionFailure> {
         let secrets = match self.secrets.get(self.history()) {
             Some((secrets, _)) => secrets,
             None => self.read_secrets().await?,
@@ -71,7 +72,7 @@ impl Service {
 
     /// Returns the secrets with the current signing keys. Falls back to the cache while their group is unavailable, as
     /// no key can be rotated then.
-    pub(super) async fn current_secrets(&self) -> Result<Arc<Secrets>, Refusal> {
+    pub(super) async fn current_secrets(&self) -> Result<Arc<Secrets>, SubscriptionFailure> {
         let history = self.history();
         let cached = match self.secrets.get(history) {
             Some((secrets, read_at)) if read_at.elapsed() < KEYS_REREAD_AFTER => return Ok(secrets),
@@ -88,7 +89,7 @@ impl Service {
     }
 
     /// Reads the secrets, and generates them on first use.
-    async fn read_secrets(&self) -> Result<Arc<Secrets>, Refusal> {
+    async fn read_secrets(&self) -> Result<Arc<Secrets>, SubscriptionFailure> {
         let history = self.history();
         let slot = weir_protocol::slot::of_control_path("");
         let read = || {
@@ -110,7 +111,7 @@ impl Service {
 
     /// Publishes a new signing key, which is used once all receivers have had time to fetch it. If one is already
     /// pending, returns that one.
-    pub(crate) async fn rotate_key(&self) -> Result<NextKey, Refusal> {
+    pub(crate) async fn rotate_key(&self) -> Result<NextKey, SubscriptionFailure> {
         self.require(Feature::KeyRotation, "signing key rotations")?;
         self.read_secrets().await?;
         self.command("", Action::RotateKey(Seed::new(random_key()?))).await?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use weir_protocol::StreamName;
 use weir_storage::features::subscriptions::Selection;
-use weir_subscription::{Action, Linked, Refusal, StreamPositions, Unlink};
+use weir_subscription::{Action, Linked, StreamPositions, SubscriptionFailure, Unlink};
 
 use super::Service;
 use super::positions::Policy;
@@ -51,7 +51,7 @@ fn pages(named: StreamPositions) -> impl Iterator<Item = StreamPositions> {
 }
 
 impl Service {
-    pub(super) async fn link(&self, id: &str, requested: StreamPositions) -> Result<(), Refusal> {
+    pub(super) async fn link(&self, id: &str, requested: StreamPositions) -> Result<(), SubscriptionFailure> {
         self.check(id)?;
         let named = StreamPositions {
             spellings: requested.spellings,
@@ -61,14 +61,14 @@ impl Service {
         self.link_in_pages(id, named).await
     }
 
-    pub(super) async fn link_in_pages(&self, id: &str, named: StreamPositions) -> Result<(), Refusal> {
+    pub(super) async fn link_in_pages(&self, id: &str, named: StreamPositions) -> Result<(), SubscriptionFailure> {
         for page in pages(named) {
             self.command(id, Action::Link(page)).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal> {
+    pub(super) async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), SubscriptionFailure> {
         let subscription = self.load(id, Selection::Named(vec![stream.to_string()])).await?;
         let unlink = Unlink {
             stream: stream.to_string(),

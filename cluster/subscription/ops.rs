@@ -9,13 +9,13 @@ use prost::Message as _;
 use weir_budget::{Client, Held};
 use weir_consensus::peer::{Method, Status};
 use weir_proto::entry::{self as pb, subscription_request::Selection as PbSelection};
-use weir_protocol::{Consistency, Fault, Feature, StreamName};
+use weir_protocol::{Consistency, Feature, StreamFault, StreamName};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 pub(super) use weir_storage::features::subscriptions::Selection;
 use weir_storage::features::subscriptions::{self, Bounds, Filter, Queue, QueueEntry, Selected};
 use weir_subscription::{
-    Action, Command, Notification, Notifications, Page, Pending, Refusal, Response, Secrets, Subscription,
+    Action, Command, Notification, Notifications, Page, Pending, Response, Secrets, Subscription, SubscriptionFailure,
 };
 
 use super::Service;
@@ -41,22 +41,27 @@ pub(super) fn command(key: &str, action: Action) -> Command {
 
 impl Service {
     /// Proposes a command to a group in which this node, as its leader, has found work. Fails if a split has moved that work.
-    pub(super) async fn propose(&self, group: &Group, key: &str, action: Action) -> Result<Response, Refusal> {
+    pub(super) async fn propose(
+        &self,
+        group: &Group,
+        key: &str,
+        action: Action,
+    ) -> Result<Response, SubscriptionFailure> {
         let command = self.delayed(command(key, action)).await;
-        group.writer.propose(&self.client, command).await?.into_result()
+        group.writer.propose(&self.client, command).await?.decode_result()
     }
 
     /// Proposes a command to the owner of a slot.
-    pub(super) async fn propose_to(&self, slot: u16, command: Command) -> Result<Response, Refusal> {
+    pub(super) async fn propose_to(&self, slot: u16, command: Command) -> Result<Response, SubscriptionFailure> {
         let command = self.delayed(command).await;
         self.router()
             .propose_to(&self.client, slot, command)
             .await?
-            .into_result()
+            .decode_result()
     }
 
     /// Proposes a command to every group.
-    pub(super) async fn propose_to_all(&self, action: &Action) -> Result<(), Refusal> {
+    pub(super) async fn propose_to_all(&self, action: &Action) -> Result<(), SubscriptionFailure> {
         let propose = |group: Arc<Group>| async move {
             let command = self.delayed(command("", action.clone())).await;
             group.writer.propose(&self.client, command).await
@@ -66,7 +71,9 @@ impl Service {
             .router()
             .on_all(&self.client, Consistency::Linearizable, all)
             .await?;
-        replies.into_iter().try_for_each(|reply| reply.into_result().map(drop))
+        replies
+            .into_iter()
+            .try_for_each(|reply| reply.decode_result().map(drop))
     }
 
     async fn delayed(&self, command: Command) -> Command {
@@ -114,7 +121,7 @@ impl<T> Found<T> {
         }
     }
 
-    fn decode(reply: pb::SubscriptionReply) -> Result<Self, Fault>
+    fn decode(reply: pb::SubscriptionReply) -> Result<Self, StreamFault>
     where
         T: prost::Message + Default,
     {
@@ -249,7 +256,7 @@ async fn read<T: prost::Message + Default + 'static>(
     request: pb::SubscriptionRequest,
     consistency: Consistency,
     reader: Reader<T>,
-) -> Result<Found<T>, Fault> {
+) -> Result<Found<T>, StreamFault> {
     let scope = scope(&request);
     let is_indexed = group.host.rules().has(Feature::IndexedLinks);
     let request = Arc::new(request);
@@ -283,7 +290,7 @@ pub(super) async fn with_totals(
     id: &str,
     selection: &Selection,
     consistency: Consistency,
-) -> Result<Option<(Held<Subscription>, Option<Pending>)>, Fault> {
+) -> Result<Option<(Held<Subscription>, Option<Pending>)>, StreamFault> {
     let within = |max_bytes| async move {
         let request = pb::SubscriptionRequest {
             max_bytes,
@@ -309,7 +316,7 @@ pub(super) async fn subscription(
     id: &str,
     selection: Selection,
     consistency: Consistency,
-) -> Result<Option<Held<Subscription>>, Fault> {
+) -> Result<Option<Held<Subscription>>, StreamFault> {
     let found = with_totals(client, group, id, &selection, consistency).await?;
     Ok(found.map(|(subscription, _)| subscription))
 }
@@ -319,7 +326,7 @@ pub(super) async fn notifications_for(
     client: &Client,
     group: &Group,
     id: &str,
-) -> Result<Option<Notifications>, Fault> {
+) -> Result<Option<Notifications>, StreamFault> {
     let request = pb::SubscriptionRequest {
         id: id.to_owned(),
         notes: true,
@@ -333,7 +340,7 @@ pub(super) async fn notifications_for(
 }
 
 /// The cluster's secrets, if this group has them.
-pub(super) async fn secrets(client: &Client, group: &Group) -> Result<Option<Secrets>, Fault> {
+pub(super) async fn secrets(client: &Client, group: &Group) -> Result<Option<Secrets>, StreamFault> {
     let request = pb::SubscriptionRequest {
         secrets: true,
         ..pb::SubscriptionRequest::default()
@@ -344,7 +351,7 @@ pub(super) async fn secrets(client: &Client, group: &Group) -> Result<Option<Sec
 }
 
 /// How many of this group's subscriptions lie below a path, up to `limit`.
-pub(super) async fn count_below(client: &Client, group: &Group, path: &str, limit: u64) -> Result<u64, Fault> {
+pub(super) async fn count_below(client: &Client, group: &Group, path: &str, limit: u64) -> Result<u64, StreamFault> {
     let request = pb::SubscriptionRequest {
         count_below: Some(path.to_owned()),
         count_limit: limit,
@@ -361,7 +368,7 @@ pub(super) async fn list_subscriptions(
     list: pb::ListRequest,
     linked_to: Option<&StreamName>,
     max_bytes: u64,
-) -> Result<Bounded<Page>, Fault> {
+) -> Result<Bounded<Page>, StreamFault> {
     let is_local = list.eventual && group.host.serving().is_some();
     let consistency = if is_local {
         Consistency::Eventual
@@ -383,7 +390,7 @@ pub(super) async fn list_subscriptions(
 }
 
 /// The ids of the local replica's next subscriptions.
-pub(super) async fn ids(group: &Group, after: Option<&String>) -> Result<Vec<String>, Fault> {
+pub(super) async fn ids(group: &Group, after: Option<&String>) -> Result<Vec<String>, StreamFault> {
     let after = after.cloned();
     let read = move |storage: &dyn Storage| subscriptions::ids(storage, after.as_deref(), COUNT_PAGE_ENTRIES);
     group.reader.read_after_barrier(read).await
@@ -417,7 +424,7 @@ pub(super) async fn queued(
     queue: Queue,
     limit: usize,
     wanted: impl Fn(&QueueEntry) -> bool + Send + 'static,
-) -> Result<Vec<QueueEntry>, Fault> {
+) -> Result<Vec<QueueEntry>, StreamFault> {
     group
         .host
         .read_store(move |storage| subscriptions::queued(storage, queue, limit, wanted))
@@ -429,7 +436,7 @@ pub(super) async fn notifications(
     group: &Group,
     first: String,
     may_notify: impl Fn(&str) -> bool + Send + 'static,
-) -> Result<Vec<Notification>, Fault> {
+) -> Result<Vec<Notification>, StreamFault> {
     let read = move |storage: &dyn Storage| {
         subscriptions::notes_from(
             storage,

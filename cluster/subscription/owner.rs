@@ -1,18 +1,17 @@
 //! Suspends subscriptions whose creator has lost the necessary permissions.
 
 use weir_auth::{Grants, Right};
-use weir_subscription::{Code, Reach, Refusal, Subscription};
+use weir_subscription::{Code, Reach, Refusal, Subscription, SubscriptionFailure};
 
 use super::Service;
 
 impl Service {
     /// Refuses the workers of a suspended subscription.
-    pub(super) fn require_active(&self, subscription: &Subscription) -> Result<(), Refusal> {
+    pub(super) fn require_active(&self, subscription: &Subscription) -> Result<(), SubscriptionFailure> {
         match self.suspended(subscription) {
-            Some(reason) => Err(Refusal::new(
-                Code::Forbidden,
-                format!("the subscription is suspended: {reason}"),
-            )),
+            Some(reason) => {
+                Err(Refusal::new(Code::Forbidden, format!("the subscription is suspended: {reason}")).into())
+            }
             None => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
 //! Registers a pattern in every group, and links the existing streams that match it.
 
-use weir_protocol::{Consistency, ListError, ListFilter, ListRequest};
-use weir_subscription::{Action, Code, Glob, Match, Pattern, Refusal, StreamPositions, Subscription};
+use weir_protocol::{Consistency, ListFilter, ListRequest};
+use weir_subscription::{Action, Code, Glob, Match, Pattern, StreamPositions, Subscription, SubscriptionFailure};
 
 use super::Service;
 use super::positions::seen;
@@ -18,7 +18,7 @@ pub(super) fn pattern_of(subscription: &Subscription) -> Option<Pattern> {
 
 impl Service {
     /// Registers a subscription's pattern, if it has one.
-    pub(super) async fn register_pattern(&self, subscription: &Subscription) -> Result<(), Refusal> {
+    pub(super) async fn register_pattern(&self, subscription: &Subscription) -> Result<(), SubscriptionFailure> {
         match pattern_of(subscription) {
             Some(pattern) => self.register(&pattern).await,
             None => Ok(()),
@@ -26,7 +26,7 @@ impl Service {
     }
 
     /// Registers the pattern before listing the existing streams, so that no stream created in between is missed.
-    pub(super) async fn register(&self, pattern: &Pattern) -> Result<(), Refusal> {
+    pub(super) async fn register(&self, pattern: &Pattern) -> Result<(), SubscriptionFailure> {
         let Ok(glob) = Glob::parse(&pattern.pattern) else {
             return Ok(());
         };
@@ -44,9 +44,7 @@ impl Service {
                 &ListFilter::All,
                 Consistency::Linearizable,
             );
-            let page = Box::pin(page)
-                .await
-                .map_err(|ListError::Fault(fault)| Refusal::from(fault))?;
+            let page = Box::pin(page).await.map_err(|fault| SubscriptionFailure::from(fault))?;
             let matching = page
                 .streams
                 .iter()
@@ -81,6 +79,6 @@ impl Service {
 }
 
 /// Whether the error means that the subscription does not exist.
-pub(super) fn is_gone(refusal: &Refusal) -> bool {
-    refusal.code == Code::NotFound
+pub(super) fn is_gone(refusal: &SubscriptionFailure) -> bool {
+    refusal.code() == Code::NotFound
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use weir_protocol::{Consistency, HeadError, StreamMetadata, StreamName};
-use weir_subscription::{Code, Refusal, StreamPosition, StreamPositions, Subscription};
+use weir_protocol::{Consistency, HeadFailure, StreamMetadata, StreamName};
+use weir_subscription::{Code, Refusal, StreamPosition, StreamPositions, Subscription, SubscriptionFailure};
 
 use super::Service;
 use crate::limits::{OPTIONAL_READ_TIMEOUT, SUBSCRIPTION_STEPS_IN_FLIGHT};
@@ -50,11 +50,11 @@ impl Service {
         mut streams: Vec<String>,
         linked_to: Option<&Subscription>,
         policy: Policy,
-    ) -> Result<StreamPositions, Refusal> {
+    ) -> Result<StreamPositions, SubscriptionFailure> {
         let fetch = |stream| self.position(stream, linked_to);
         if matches!(policy, Policy::Required | Policy::Intact) {
-            let is_left_out = |result: &Result<_, Refusal>| {
-                policy == Policy::Intact && result.as_ref().is_err_and(|refusal| refusal.code == Code::Internal)
+            let is_left_out = |result: &Result<_, SubscriptionFailure>| {
+                policy == Policy::Intact && result.as_ref().is_err_and(|refusal| refusal.code() == Code::Internal)
             };
             let fetched = stream::iter(streams).map(fetch).buffered(SUBSCRIPTION_STEPS_IN_FLIGHT);
             let fetched = fetched.filter(|result| std::future::ready(!is_left_out(result)));
@@ -84,7 +84,7 @@ impl Service {
             "a group did not return the positions of its streams in time",
         );
         for group in timed_out {
-            self.position_backoffs.fail(group, &timeout);
+            self.position_backoffs.fail(group, &timeout.clone().into());
         }
         Ok(positions)
     }
@@ -93,7 +93,7 @@ impl Service {
         &self,
         stream: String,
         linked_to: Option<&Subscription>,
-    ) -> Result<(String, StreamPosition), Refusal> {
+    ) -> Result<(String, StreamPosition), SubscriptionFailure> {
         let link = linked_to.and_then(|subscription| Some((subscription, subscription.links.get(&stream)?.seen)));
         let position = match self
             .streams()
@@ -101,8 +101,8 @@ impl Service {
             .await
         {
             Ok(metadata) => seen(&metadata),
-            Err(HeadError::Fault(fault)) => return Err(fault.into()),
-            Err(HeadError::NotFound | HeadError::Gone) => match link {
+            Err(HeadFailure::Fault(fault)) => return Err(fault.into()),
+            Err(HeadFailure::NotFound | HeadFailure::Gone) => match link {
                 // An earlier read may still renew an expired stream. Only its state machine knows that it is gone.
                 Some((subscription, known)) if known.exists() => {
                     self.watch_one(subscription, &stream, known).await?.unwrap_or(known)
@@ -120,6 +120,6 @@ impl Service {
 }
 
 /// Parses a name that was validated on input.
-pub(super) fn name_of(stream: &str) -> Result<StreamName, Refusal> {
-    StreamName::new(stream).map_err(|error| Refusal::new(Code::Internal, format!("{stream:?}: {error}")))
+pub(super) fn name_of(stream: &str) -> Result<StreamName, SubscriptionFailure> {
+    StreamName::new(stream).map_err(|error| Refusal::new(Code::Internal, format!("{stream:?}: {error}")).into())
 }

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use weir_protocol::Consistency;
-use weir_subscription::{Code, Refusal};
+use weir_subscription::{Code, Refusal, SubscriptionFailure};
 
 use super::{Service, ops};
 use crate::group::Group;
@@ -39,7 +39,7 @@ impl Service {
         &self,
         id: &str,
         streams: &[String],
-    ) -> Result<Option<OwnedMutexGuard<()>>, Refusal> {
+    ) -> Result<Option<OwnedMutexGuard<()>>, SubscriptionFailure> {
         let Some(limit) = self.streams.quotas.link_limit(id) else {
             return Ok(None);
         };
@@ -60,11 +60,11 @@ impl Service {
             "a policy's max_streams allows this subscription {limit} linked streams: remove some, or raise the \
                  limit"
         );
-        Err(Refusal::new(Code::TooMany, text))
+        Err(Refusal::new(Code::TooMany, text).into())
     }
 
     /// Refuses a new subscription beyond a limit. The caller keeps the result until its create is applied.
-    pub(super) async fn admit(&self, id: &str) -> Result<Option<OwnedMutexGuard<()>>, Refusal> {
+    pub(super) async fn admit(&self, id: &str) -> Result<Option<OwnedMutexGuard<()>>, SubscriptionFailure> {
         let limits = self.streams.quotas.subscription_limits(id);
         // All ids below a longer prefix are also below the shortest one.
         let Some((shortest, _)) = limits.last() else {
@@ -82,7 +82,7 @@ impl Service {
             if counts.iter().sum::<u64>() >= limit && self.find(id, ops::Selection::Head).await?.is_none() {
                 let prefix = if path.is_empty() { "/" } else { path };
                 let text = format!("'{prefix}' may have at most {limit} subscriptions: delete one, or raise the limit");
-                return Err(Refusal::new(Code::TooMany, text));
+                return Err(Refusal::new(Code::TooMany, text).into());
             }
         }
         Ok(Some(lock))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt as _, stream};
-use weir_subscription::{Action, Notification, Notify, Pattern, Refusal, Watcher};
+use weir_subscription::{Action, Notification, Notify, Pattern, SubscriptionFailure, Watcher};
 
 use super::pattern::is_gone;
 use super::{Service, ops};
@@ -15,7 +15,7 @@ use crate::limits::{NOTIFICATIONS_PER_ROUND, NOTIFIES_IN_FLIGHT, SUBSCRIPTION_IN
 impl Service {
     /// Delivers the group's notifications, except to groups that are backing off. Returns the delay until the next
     /// round.
-    pub(super) async fn relay(&self, group: &Group) -> Result<Duration, Refusal> {
+    pub(super) async fn relay(&self, group: &Group) -> Result<Duration, SubscriptionFailure> {
         let routing = self.router().context().routing.now();
         let backoffs = Arc::clone(&self.notify_backoffs);
         let may_notify = move |id: &str| {
@@ -49,9 +49,9 @@ impl Service {
 
     /// Delivers one subscription's outstanding notifications from all groups, so that a claim sees every acknowledged
     /// append.
-    pub(super) async fn catch_up(&self, id: &str) -> Result<(), Refusal> {
+    pub(super) async fn catch_up(&self, id: &str) -> Result<(), SubscriptionFailure> {
         let read = |group: Arc<Group>| async move {
-            Ok::<_, weir_protocol::Fault>((ops::notifications_for(&self.client, &group, id).await?, group))
+            Ok::<_, weir_protocol::StreamFault>((ops::notifications_for(&self.client, &group, id).await?, group))
         };
         let reads = self
             .router()
@@ -64,7 +64,7 @@ impl Service {
                     self.notify(&group, &notification, watcher).await?;
                 }
             }
-            Ok::<(), Refusal>(())
+            Ok::<(), SubscriptionFailure>(())
         });
         try_join_all(Vec::from_iter(deliveries)).await.map(drop)
     }
@@ -75,7 +75,7 @@ impl Service {
         group: &Group,
         mut notification: Notification,
         concurrency: usize,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, SubscriptionFailure> {
         if weir_mutant::is(weir_mutant::Mutant::ForgetNoteEarly) {
             self.propose(group, &notification.stream, Action::Settle(notification.clone()))
                 .await?;
@@ -109,7 +109,12 @@ impl Service {
         Ok(all_notified)
     }
 
-    async fn notify(&self, group: &Group, notification: &Notification, watcher: &Watcher) -> Result<(), Refusal> {
+    async fn notify(
+        &self,
+        group: &Group,
+        notification: &Notification,
+        watcher: &Watcher,
+    ) -> Result<(), SubscriptionFailure> {
         let change = Notify {
             number: watcher.number,
             stream: notification.stream.clone(),

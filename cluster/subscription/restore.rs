@@ -2,7 +2,7 @@
 
 use weir_protocol::Consistency;
 use weir_storage::features::subscriptions::Selection;
-use weir_subscription::{Action, Refusal};
+use weir_subscription::{Action, SubscriptionFailure};
 
 use super::positions::Policy;
 use super::{Service, ops};
@@ -10,7 +10,7 @@ use crate::group::Group;
 
 impl Service {
     /// Gives each subscription of a group the current positions of its streams. Needs a local replica.
-    pub(crate) async fn restore_all(&self, group: &Group) -> Result<(), Refusal> {
+    pub(crate) async fn restore_all(&self, group: &Group) -> Result<(), SubscriptionFailure> {
         let mut ids = ops::ids(group, None).await?;
         while !ids.is_empty() {
             for id in &ids {
@@ -22,7 +22,7 @@ impl Service {
     }
 
     /// Restores one subscription, a page of links at a time.
-    async fn restore(&self, group: &Group, id: &str) -> Result<(), Refusal> {
+    async fn restore(&self, group: &Group, id: &str) -> Result<(), SubscriptionFailure> {
         let mut after = String::new();
         loop {
             let is_first = after.is_empty();

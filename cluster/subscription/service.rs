@@ -15,7 +15,7 @@ use weir_storage::features::subscriptions::Selection;
 use weir_subscription::api::SubscriptionApi;
 use weir_subscription::{
     Acknowledgement, Action, Answer, Claimed, Code, Config, Created, ListOptions, MAX_ID_BYTES, Owner, Page, Pending,
-    Refusal, Response, StreamPositions, Subscription, Transport, Update,
+    Refusal, Response, StreamPositions, Subscription, SubscriptionFailure, Transport, Update,
 };
 
 use super::backoffs::Backoffs;
@@ -73,10 +73,10 @@ pub(crate) struct ServiceState {
     pub(super) relay_cursors: Mutex<BTreeMap<u64, String>>,
 }
 
-pub(super) fn subscription_of(response: Response) -> Result<Subscription, Refusal> {
+pub(super) fn subscription_of(response: Response) -> Result<Subscription, SubscriptionFailure> {
     match response {
         Response::Subscription(subscription) => Ok(*subscription),
-        other => Err(unexpected(&other)),
+        other => Err(unexpected(&other).into()),
     }
 }
 
@@ -158,7 +158,7 @@ impl Service {
     }
 
     /// Refuses `what` unless the node serves clients, and the cluster version in force has the feature.
-    pub(super) fn require(&self, feature: Feature, what: &str) -> Result<(), Refusal> {
+    pub(super) fn require(&self, feature: Feature, what: &str) -> Result<(), SubscriptionFailure> {
         self.router().context().standing.require_serving()?;
         if self.has(feature) {
             return Ok(());
@@ -168,11 +168,11 @@ impl Service {
         let text = format!(
             "{what} need cluster version {needed}, but this cluster has version {running}; upgrade all nodes first"
         );
-        Err(Refusal::new(Code::NotSupported, text))
+        Err(Refusal::new(Code::NotSupported, text).into())
     }
 
     /// Refuses an id that is invalid, or that the cluster version in force does not support.
-    pub(super) fn check(&self, id: &str) -> Result<(), Refusal> {
+    pub(super) fn check(&self, id: &str) -> Result<(), SubscriptionFailure> {
         self.require(Feature::Subscriptions, "subscriptions")?;
         if weir_subscription::Root::of_id(id).is_some() {
             self.require(Feature::SubscriptionRoots, "subscriptions below stream_roots")?;
@@ -181,14 +181,15 @@ impl Service {
             Err(Refusal::new(
                 Code::InvalidRequest,
                 format!("a subscription id must have 1 to {MAX_ID_BYTES} bytes and no control characters"),
-            ))
+            )
+            .into())
         } else {
             Ok(())
         }
     }
 
     /// Proposes a command to the subscription's group, and returns its result.
-    pub(super) async fn command(&self, id: &str, action: Action) -> Result<Response, Refusal> {
+    pub(super) async fn command(&self, id: &str, action: Action) -> Result<Response, SubscriptionFailure> {
         self.propose_to(weir_protocol::slot::of_control_path(id), ops::command(id, action))
             .await
     }
@@ -198,7 +199,7 @@ impl Service {
         &self,
         id: &str,
         selection: &Selection,
-    ) -> Result<Option<(Held<Subscription>, Option<Pending>)>, Refusal> {
+    ) -> Result<Option<(Held<Subscription>, Option<Pending>)>, SubscriptionFailure> {
         self.check(id)?;
         let read = |group: Arc<crate::group::Group>| async move {
             ops::with_totals(&self.client, &group, id, selection, Consistency::Linearizable).await
@@ -210,14 +211,18 @@ impl Service {
     }
 
     /// Reads a subscription linearizably.
-    pub(super) async fn find(&self, id: &str, selection: Selection) -> Result<Option<Held<Subscription>>, Refusal> {
+    pub(super) async fn find(
+        &self,
+        id: &str,
+        selection: Selection,
+    ) -> Result<Option<Held<Subscription>>, SubscriptionFailure> {
         let found = self.find_with_totals(id, &selection).await?;
         Ok(found.map(|(subscription, _)| subscription))
     }
 
     /// Reads a subscription linearizably. Fails if it does not exist.
-    pub(super) async fn load(&self, id: &str, selection: Selection) -> Result<Held<Subscription>, Refusal> {
-        self.find(id, selection).await?.ok_or_else(|| missing(id))
+    pub(super) async fn load(&self, id: &str, selection: Selection) -> Result<Held<Subscription>, SubscriptionFailure> {
+        self.find(id, selection).await?.ok_or_else(|| missing(id).into())
     }
 }
 
@@ -239,38 +244,48 @@ impl SubscriptionApi for Service {
         id: &str,
         config: Config,
         base_url: &str,
-    ) -> Result<Held<Created>, Refusal> {
+    ) -> Result<Held<Created>, SubscriptionFailure> {
         self.for_client(client).create(owner, id, config, base_url).await
     }
 
-    async fn get(&self, client: &Client, id: &str) -> Result<Held<Subscription>, Refusal> {
+    async fn get(&self, client: &Client, id: &str) -> Result<Held<Subscription>, SubscriptionFailure> {
         self.for_client(client).get(id).await
     }
 
-    async fn pending(&self, client: &Client, id: &str) -> Result<Option<Pending>, Refusal> {
+    async fn pending(&self, client: &Client, id: &str) -> Result<Option<Pending>, SubscriptionFailure> {
         let found = self.for_client(client).find_with_totals(id, &Selection::Head).await?;
         Ok(found.and_then(|(_, pending)| pending))
     }
 
-    async fn page_of_links(&self, client: &Client, id: &str, after: &str) -> Result<Held<Subscription>, Refusal> {
+    async fn page_of_links(
+        &self,
+        client: &Client,
+        id: &str,
+        after: &str,
+    ) -> Result<Held<Subscription>, SubscriptionFailure> {
         self.for_client(client)
             .load(id, Selection::After(after.to_owned()))
             .await
     }
 
-    async fn update(&self, client: &Client, id: &str, update: Update) -> Result<Held<Subscription>, Refusal> {
+    async fn update(
+        &self,
+        client: &Client,
+        id: &str,
+        update: Update,
+    ) -> Result<Held<Subscription>, SubscriptionFailure> {
         self.for_client(client).update(id, update).await
     }
 
-    async fn delete(&self, client: &Client, id: &str) -> Result<(), Refusal> {
+    async fn delete(&self, client: &Client, id: &str) -> Result<(), SubscriptionFailure> {
         self.for_client(client).delete(id).await
     }
 
-    async fn link(&self, client: &Client, id: &str, named: StreamPositions) -> Result<(), Refusal> {
+    async fn link(&self, client: &Client, id: &str, named: StreamPositions) -> Result<(), SubscriptionFailure> {
         self.for_client(client).link(id, named).await
     }
 
-    async fn unlink(&self, client: &Client, id: &str, stream: &StreamName) -> Result<(), Refusal> {
+    async fn unlink(&self, client: &Client, id: &str, stream: &StreamName) -> Result<(), SubscriptionFailure> {
         self.for_client(client).unlink(id, stream).await
     }
 
@@ -281,11 +296,11 @@ impl SubscriptionApi for Service {
         expires_at: Option<u64>,
         id: &str,
         worker: String,
-    ) -> Result<Held<Claimed>, Refusal> {
+    ) -> Result<Held<Claimed>, SubscriptionFailure> {
         self.for_client(client).claim(login, expires_at, id, worker).await
     }
 
-    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
+    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, SubscriptionFailure> {
         Ok(self.authenticate(id, token).await?.login)
     }
 
@@ -296,13 +311,19 @@ impl SubscriptionApi for Service {
         token: &str,
         report: Acknowledgement,
         is_callback: bool,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, SubscriptionFailure> {
         self.for_client(client)
             .acknowledge(id, token, report, is_callback)
             .await
     }
 
-    async fn release(&self, client: &Client, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
+    async fn release(
+        &self,
+        client: &Client,
+        id: &str,
+        token: &str,
+        report: Acknowledgement,
+    ) -> Result<(), SubscriptionFailure> {
         self.for_client(client).release(id, token, report).await
     }
 
@@ -313,7 +334,7 @@ impl SubscriptionApi for Service {
         after: Option<&str>,
         limit: usize,
         options: &ListOptions,
-    ) -> Result<Held<Page>, Refusal> {
+    ) -> Result<Held<Page>, SubscriptionFailure> {
         self.for_client(client).list(prefix, after, limit, options).await
     }
 
@@ -321,11 +342,11 @@ impl SubscriptionApi for Service {
         time_of_day(self.router().control_group(id).ok()?.remote.reported_now(), steady_ms)
     }
 
-    async fn answers(&self, client: &Client, id: &str) -> Result<Vec<Answer>, Refusal> {
+    async fn answers(&self, client: &Client, id: &str) -> Result<Vec<Answer>, SubscriptionFailure> {
         self.for_client(client).last_responses(id).await
     }
 
-    async fn keys(&self, client: &Client) -> Result<Vec<Value>, Refusal> {
+    async fn keys(&self, client: &Client) -> Result<Vec<Value>, SubscriptionFailure> {
         self.check("keys")?;
         let keys = self.for_client(client).current_secrets().await?.signing_keys();
         Ok(keys.iter().map(weir_subscription::SigningKey::public).collect())

@@ -2,12 +2,12 @@
 
 use weir_budget::Held;
 use weir_protocol::Feature;
-use weir_subscription::{Action, Refusal, Subscription, Update};
+use weir_subscription::{Action, Subscription, SubscriptionFailure, Update};
 
 use super::Service;
 
 impl Service {
-    pub(super) async fn update(&self, id: &str, update: Update) -> Result<Held<Subscription>, Refusal> {
+    pub(super) async fn update(&self, id: &str, update: Update) -> Result<Held<Subscription>, SubscriptionFailure> {
         self.check(id)?;
         self.require(Feature::SubscriptionOptions, "updates of subscriptions")?;
         self.check_url(update.webhook_url.as_deref()).await?;

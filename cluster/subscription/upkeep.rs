@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use weir_protocol::{Consistency, Feature};
-use weir_storage::features::subscriptions::{Queue, QueueEntry, REPAIR_ID, Selection, is_still_deleting};
-use weir_subscription::{Action, Code, Nothing, Refusal, Subscription};
+use weir_storage::features::subscriptions::{Queue, QueueEntry, REPAIR_ID, Selection};
+use weir_subscription::{Action, Code, Nothing, Subscription, SubscriptionFailure};
 
 use super::duties::until;
 use super::pattern::{is_gone, pattern_of};
@@ -17,7 +17,7 @@ use crate::limits::{SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, UPKEEP_PER_ROUND,
 
 impl Service {
     /// Processes the subscriptions that are due. Returns the delay until the next one is.
-    pub(super) async fn upkeep(self: &Arc<Self>, group: &Group) -> Result<Duration, Refusal> {
+    pub(super) async fn upkeep(self: &Arc<Self>, group: &Group) -> Result<Duration, SubscriptionFailure> {
         let upkeep_backoffs = Arc::clone(&self.upkeep_backoffs);
         let scanning = Arc::clone(&self.scanning);
         let is_ready = move |(_, id): &QueueEntry| !upkeep_backoffs.is_waiting(id) && !scanning.lock().contains(id);
@@ -33,7 +33,7 @@ impl Service {
         let results = join_all(steps).await;
         for ((_, id), result) in due.iter().zip(results) {
             match result {
-                Err(refusal) if !is_gone(&refusal) && refusal.code != Code::Fenced => {
+                Err(refusal) if !is_gone(&refusal) && refusal.code() != Code::Fenced => {
                     tracing::debug!(subscription = id, %refusal, "subscription upkeep failed; will retry");
                     self.upkeep_backoffs.fail(id.clone(), &refusal);
                     delay = delay.min(SUBSCRIPTION_PAUSE);
@@ -44,7 +44,12 @@ impl Service {
         Ok(delay)
     }
 
-    async fn run_upkeep(self: &Arc<Self>, group: &Group, (due_at, id): &QueueEntry, now: u64) -> Result<(), Refusal> {
+    async fn run_upkeep(
+        self: &Arc<Self>,
+        group: &Group,
+        (due_at, id): &QueueEntry,
+        now: u64,
+    ) -> Result<(), SubscriptionFailure> {
         if id.is_empty() {
             return self.propose(group, "", Action::TurnKeys(Nothing {})).await.map(drop);
         }
@@ -56,7 +61,7 @@ impl Service {
         // This works off links that wait for no watch, such as those of a deleted subscription.
         let work_off = async || match self.propose(group, id, Action::Expire(Nothing {})).await {
             // That is progress, so the next page needs no backoff.
-            Err(refusal) if is_still_deleting(&refusal) => Ok(()),
+            Err(SubscriptionFailure::StillDeleting) => Ok(()),
             result => result.map(drop),
         };
         let Some(mut subscription) = load(Selection::Unwatched).await? else {

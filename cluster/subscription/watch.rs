@@ -3,7 +3,7 @@
 use futures_util::{StreamExt as _, stream};
 use weir_protocol::Feature;
 use weir_subscription::{
-    Action, Notification, Refusal, Response, StreamPosition, Subscription, Watched, Watcher, Watching,
+    Action, Notification, Response, StreamPosition, Subscription, SubscriptionFailure, Watched, Watcher, Watching,
 };
 
 use super::Service;
@@ -26,7 +26,7 @@ impl Service {
         &self,
         subscription: &Subscription,
         streams: Vec<(String, StreamPosition)>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), SubscriptionFailure> {
         let watches = stream::iter(streams).map(async |(stream, known)| {
             let result = self.watch_one(subscription, &stream, known).await;
             (stream, known, result)
@@ -70,7 +70,7 @@ impl Service {
         subscription: &Subscription,
         stream: &str,
         known: StreamPosition,
-    ) -> Result<Option<StreamPosition>, Refusal> {
+    ) -> Result<Option<StreamPosition>, SubscriptionFailure> {
         let watch = Action::Watch(watcher(subscription, known));
         Ok(match self.stream_command(stream, watch).await? {
             Response::Moved(current) => Some(current),
@@ -102,7 +102,7 @@ impl Service {
         }
     }
 
-    async fn stream_command(&self, stream: &str, action: Action) -> Result<Response, Refusal> {
+    async fn stream_command(&self, stream: &str, action: Action) -> Result<Response, SubscriptionFailure> {
         let slot = weir_protocol::slot::of_name(name_of(stream)?.as_str());
         self.propose_to(slot, super::ops::command(stream, action)).await
     }

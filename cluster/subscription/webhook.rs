@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 use weir_budget::{Cost, Held, Reservation};
-use weir_protocol::{Consistency, Fault};
+use weir_protocol::{Consistency, StreamFault};
 use weir_storage::features::subscriptions::{Queue, QueueEntry, Selection};
 use weir_subscription::{
-    Action, Code, Deliver, Delivery, Refusal, Subscription, Wake, WakeToken, Webhook, webhook_body,
+    Action, Code, Deliver, Delivery, Refusal, Subscription, SubscriptionFailure, Wake, WakeToken, Webhook, webhook_body,
 };
 
 use super::duties::until;
@@ -36,19 +36,18 @@ enum Attempt {
 
 impl Service {
     /// Refuses a URL that webhooks may not be posted to.
-    pub(super) async fn check_url(&self, url: Option<&str>) -> Result<(), Refusal> {
+    pub(super) async fn check_url(&self, url: Option<&str>) -> Result<(), SubscriptionFailure> {
         match (url, self.transport()) {
             (None, _) => Ok(()),
-            (Some(url), Some(transport)) => transport.check_for(&self.client, url).await,
-            (Some(_), None) => Err(Refusal::new(
-                Code::WebhookUrlRejected,
-                "this server does not support webhooks",
-            )),
+            (Some(url), Some(transport)) => Ok(transport.check_for(&self.client, url).await?),
+            (Some(_), None) => {
+                Err(Refusal::new(Code::WebhookUrlRejected, "this server does not support webhooks").into())
+            }
         }
     }
 
     /// Starts the webhooks that are due. Returns the delay until the next one is.
-    pub(super) async fn post_due(self: &Arc<Self>, group: &Arc<Group>) -> Result<Duration, Refusal> {
+    pub(super) async fn post_due(self: &Arc<Self>, group: &Arc<Group>) -> Result<Duration, SubscriptionFailure> {
         let now = group.host.now().steady.as_millis();
         let in_flight = Arc::clone(&self.in_flight);
         let may_begin = move |entry: &QueueEntry| in_flight.may_begin(entry);
@@ -73,7 +72,7 @@ impl Service {
     async fn run_delivery(self: Arc<Self>, group: Arc<Group>, head: Subscription, mut permit: Permit) {
         let tenant = self.for_client(&Lane::of(&head).client());
         if let Err(refusal) = tenant.deliver(&group, &head, &mut permit).await
-            && refusal.code != Code::Fenced
+            && refusal.code() != Code::Fenced
             && !is_gone(&refusal)
         {
             tracing::debug!(subscription = head.id, %refusal, "recording a webhook's result failed");
@@ -85,7 +84,12 @@ impl Service {
         self.router().context().subscription_work.raise(group.id());
     }
 
-    async fn deliver(&self, group: &Group, head: &Subscription, permit: &mut Permit) -> Result<(), Refusal> {
+    async fn deliver(
+        &self,
+        group: &Group,
+        head: &Subscription,
+        permit: &mut Permit,
+    ) -> Result<(), SubscriptionFailure> {
         let links = if head.is_pending_only() {
             Selection::Active
         } else {
@@ -138,7 +142,7 @@ impl Service {
     }
 
     /// Counts a large body against the subscription's tenant, until the receiver has responded.
-    async fn reserve_body(&self, webhook: Webhook) -> Result<(Webhook, Option<Reservation>), Fault> {
+    async fn reserve_body(&self, webhook: Webhook) -> Result<(Webhook, Option<Reservation>), StreamFault> {
         let bytes = webhook.body.len() as u64;
         if bytes <= UNRESERVED_WEBHOOK_BYTES {
             return Ok((webhook, None));
@@ -154,7 +158,7 @@ impl Service {
         while budget.try_reserve(&self.client, bytes).is_err() && began.elapsed() < WEBHOOK_SLOW_AFTER {
             tokio::time::sleep(SUBSCRIPTION_PAUSE).await;
         }
-        Err(Fault::Overloaded)
+        Err(StreamFault::Overloaded)
     }
 
     async fn post(&self, subscription: &Subscription, wake: &Wake, webhook: Webhook, permit: &mut Permit) -> Attempt {

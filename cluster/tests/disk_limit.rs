@@ -64,7 +64,7 @@ async fn refuses_streams(node: &Node) -> bool {
     let Err(error) = node.streams().create(&stream, create_text()).await else {
         return false;
     };
-    assert_eq!(error, CreateError::Fault(FaultReason::DiskLimit.fault()));
+    assert_eq!(error, CreateError::Fault(FaultReason::DiskLimit.fault().into()));
     true
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use weir_budget::Client;
-use weir_protocol::{Fault, Feature};
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Feature, StreamFault};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, Command, ObjectId};
@@ -18,8 +19,7 @@ use crate::lease::{Lease, Waiter};
 
 const CONCURRENT_DELETES: usize = 8;
 
-pub(super) const LAST_COPY: Fault =
-    Fault::Unavailable("an object is kept, because it may hold the last copy of another object that cannot be read");
+pub(super) const LAST_COPY: StreamFault = FaultReason::LastCopy.fault();
 
 /// The facts that a store has. [`GroupFacts::missing`] stays empty.
 pub(super) fn read_facts(store: &dyn Storage, now_ms: u64) -> Result<GroupFacts, StorageError> {

@@ -9,7 +9,8 @@ use weir_budget::{Client, Cost, compute};
 use weir_mutant::Mutant;
 use weir_proto::control::tier_report::Disk;
 use weir_proto::meta::Claim;
-use weir_protocol::{Fault, Feature};
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Feature, StreamFault};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, BucketState, Command, Object, ObjectId, Pack, State, Update};
@@ -68,32 +69,32 @@ impl GroupTier {
         self.group.host.rules().has(Feature::BucketState)
     }
 
-    pub(super) fn cluster(&self) -> Result<&Cluster, Fault> {
+    pub(super) fn cluster(&self) -> Result<&Cluster, StreamFault> {
         self.tier.cluster()
     }
 
     /// The index's totals, by the local replica.
-    pub(crate) async fn state(&self) -> Result<State, Fault> {
+    pub(crate) async fn state(&self) -> Result<State, StreamFault> {
         self.group.host.read_store(tier::state).await
     }
 
     /// The group's record of its bucket, by the local replica.
-    pub(super) async fn bucket_state(&self) -> Result<BucketState, Fault> {
+    pub(super) async fn bucket_state(&self) -> Result<BucketState, StreamFault> {
         self.group.host.read_store(tier::bucket_state).await
     }
 
     /// Both, from one store.
-    pub(super) async fn states(&self) -> Result<(State, BucketState), Fault> {
+    pub(super) async fn states(&self) -> Result<(State, BucketState), StreamFault> {
         self.group.host.read_store(states).await
     }
 
     /// Waits until the local replica has applied all that is committed now.
-    pub(super) async fn catch_up(&self) -> Result<(), Fault> {
+    pub(super) async fn catch_up(&self) -> Result<(), StreamFault> {
         self.group.reader.read_after_barrier(|_| Ok(())).await
     }
 
     /// Begins a new epoch, so that no upload in flight can be published.
-    pub(super) async fn fence(&self) -> Result<(), Fault> {
+    pub(super) async fn fence(&self) -> Result<(), StreamFault> {
         let command = Command {
             fence: true,
             ..Command::default()
@@ -128,7 +129,7 @@ impl GroupTier {
     }
 
     /// Proposes an update for this node's bucket.
-    pub(crate) async fn update(&self, change: impl FnOnce(&mut Update)) -> Result<(), Fault> {
+    pub(crate) async fn update(&self, change: impl FnOnce(&mut Update)) -> Result<(), StreamFault> {
         let mut update = Update::default();
         update.location = self.tier.client.url();
         change(&mut update);
@@ -136,7 +137,7 @@ impl GroupTier {
     }
 
     /// Drops the extents of trimmed and deleted streams. Needs no bucket.
-    pub(super) async fn collect(&self) -> Result<(), Fault> {
+    pub(super) async fn collect(&self) -> Result<(), StreamFault> {
         let mut has_more = self.group.host.read_store(tier::has_dead_ranges).await?;
         while has_more {
             let command = Command {
@@ -198,7 +199,7 @@ impl GroupTier {
             .reader
             .read_after_barrier(move |store| tier::object(store, id))
             .await?;
-        let published = published.ok_or(Fault::Unavailable("the upload was fenced"))?;
+        let published = published.ok_or(FaultReason::UploadFenced.fault())?;
         Ok(published.bytes)
     }
 
@@ -208,10 +209,7 @@ impl GroupTier {
         if client.get(self.id(), object).await?.is_some() {
             Ok(())
         } else if self.state().await?.epoch > object.id.epoch {
-            Err(
-                Fault::Unavailable("the uploaded object was deleted as an orphan before the upload was recorded")
-                    .into(),
-            )
+            Err(FaultReason::UploadSwept.fault().into())
         } else {
             Err(client.note_wrong_copy().into())
         }

@@ -72,7 +72,7 @@ use thiserror::Error;
 use tokio::sync::Semaphore;
 use weir_bucket::{Bucket, BucketError};
 use weir_proto::control as pb;
-use weir_protocol::Fault;
+use weir_protocol::StreamFault;
 use weir_protocol::reason::FaultReason;
 use weir_storage::features::tier::UPLOAD_BITS;
 
@@ -214,7 +214,7 @@ impl Tier {
         self.owner.problem() == Some(Problem::Wrong)
     }
 
-    fn cluster(&self) -> Result<&Cluster, Fault> {
+    fn cluster(&self) -> Result<&Cluster, StreamFault> {
         self.cluster.get().ok_or(NO_GROUP)
     }
 
@@ -243,7 +243,7 @@ pub(crate) enum TierError {
     #[error(transparent)]
     Bucket(#[from] BucketError),
     #[error(transparent)]
-    Group(#[from] Fault),
+    Group(#[from] StreamFault),
     /// This node's bucket is not the group's.
     #[error("{0}")]
     Location(String),

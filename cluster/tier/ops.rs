@@ -5,7 +5,7 @@ use prost::Message as _;
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Fault, Feature};
+use weir_protocol::{Feature, StreamFault};
 use weir_storage::features::tier::{self, BoundaryQuery, LocalBoundary};
 
 use crate::codec::Malformed;
@@ -17,7 +17,7 @@ pub(crate) async fn local_boundary(
     client: &Client,
     group: &Group,
     query: &BoundaryQuery,
-) -> Result<LocalBoundary, Fault> {
+) -> Result<LocalBoundary, StreamFault> {
     match local_boundary_here(group, query.clone()).await {
         Err(fault) if FaultReason::NotServing.caused(&fault) && group.context().has(Feature::RemoteBoundaries) => {
             group
@@ -29,7 +29,7 @@ pub(crate) async fn local_boundary(
     }
 }
 
-async fn local_boundary_here(group: &Group, query: BoundaryQuery) -> Result<LocalBoundary, Fault> {
+async fn local_boundary_here(group: &Group, query: BoundaryQuery) -> Result<LocalBoundary, StreamFault> {
     if group.host.serving().is_none() {
         return Err(NOT_SERVING);
     }

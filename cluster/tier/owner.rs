@@ -14,7 +14,7 @@ use weir_consensus::raft::rest;
 use weir_meta::internal::Command;
 use weir_proto::meta::{Claim, Marker, Markers};
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Fault, Feature};
+use weir_protocol::{Feature, StreamFault};
 
 use super::location::RELOCATE;
 use super::plan::owner::{self as plan, Evidence, Finding, Flag, Stored, last_number};
@@ -32,7 +32,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a check begins again because another node has replaced the marker.
 const ATTEMPTS: usize = 4;
 
-const UNDECIDED: Fault = Fault::Unavailable("too few other nodes can compare their bucket with this node's bucket");
+const UNDECIDED: StreamFault = FaultReason::OwnerUndecided.fault();
 
 pub(crate) const CONTESTED: &str = "another cluster with this id uses the same folder in the bucket, or has used it, \
      so no object is deleted. On the cluster that is the copy, run `weir cluster recover --as-copy`. If the other \
@@ -163,11 +163,11 @@ impl Tier {
     }
 
     /// By this node's copy of the meta group's state.
-    fn markers(&self) -> Result<Markers, Fault> {
+    fn markers(&self) -> Result<Markers, StreamFault> {
         Ok(self.cluster()?.states.borrow().markers().clone())
     }
 
-    async fn started_at(&self) -> Result<u64, Fault> {
+    async fn started_at(&self) -> Result<u64, StreamFault> {
         if let Some(number) = self.owner.renewal.lock().started_at {
             return Ok(number);
         }

@@ -4,7 +4,8 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use weir_bucket::BucketError;
 use weir_budget::Client;
 use weir_proto::control::tier_report::Disk;
-use weir_protocol::{Consistency, Fault, StreamName};
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Consistency, StreamFault, StreamName};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, Block, Candidate, Command, Cut, Extent, Recall};
@@ -70,7 +71,7 @@ impl GroupTier {
     }
 
     /// A recall stops while a disk is tight, as clients' writes need the rest.
-    async fn may_recall(&self, waiter: &Waiter) -> Result<bool, Fault> {
+    async fn may_recall(&self, waiter: &Waiter) -> Result<bool, StreamFault> {
         let state = self.state().await?;
         let has_work = state.recalls && state.payload_bytes > 0;
         if !has_work || self.disk() == Disk::Tight || !self.group.host.leads() {
@@ -82,7 +83,7 @@ impl GroupTier {
     }
 
     /// The blocks of a page of streams that trims have freed in part. Earlier rules take only whole blocks.
-    async fn cuts_after(&self, after: Option<StreamName>) -> Result<Vec<Cut>, Fault> {
+    async fn cuts_after(&self, after: Option<StreamName>) -> Result<Vec<Cut>, StreamFault> {
         if !self.has_bucket_state() {
             return Ok(Vec::new());
         }
@@ -103,7 +104,7 @@ impl GroupTier {
             .read_store(|store| choose_extents(store, streams))
             .await?;
         if chosen.is_empty() {
-            return Err(Fault::Unavailable("the streams have changed").into());
+            return Err(FaultReason::RecallOutdated.fault().into());
         }
         let blocks = self
             .download(chosen.iter().map(|(_, extent)| *extent).collect())

@@ -7,7 +7,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, Shared, try_join_all};
 use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
 use weir_bucket::BucketError;
-use weir_protocol::Fault;
+use weir_protocol::StreamFault;
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, Extent, ObjectId, TIERED};
@@ -198,7 +198,7 @@ impl GroupTier {
         self.report(undecided, facts, &unconfirmed_nodes).await
     }
 
-    async fn suspects(&self, ids: Vec<ObjectId>) -> Result<Vec<Suspect>, Fault> {
+    async fn suspects(&self, ids: Vec<ObjectId>) -> Result<Vec<Suspect>, StreamFault> {
         self.group
             .reader
             .read_after_barrier(|store| read_suspects(store, ids))
@@ -272,7 +272,7 @@ impl GroupTier {
         Ok(())
     }
 
-    async fn record_suspects(&self, verified: &[ObjectId], undecided: &[Suspect]) -> Result<(), Fault> {
+    async fn record_suspects(&self, verified: &[ObjectId], undecided: &[Suspect]) -> Result<(), StreamFault> {
         let listed = self.bucket_state().await?.suspects;
         let changes = plan::suspect_changes(&listed, verified, undecided);
         if !self.has_bucket_state() || changes == SuspectChanges::default() {

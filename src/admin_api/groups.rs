@@ -131,6 +131,9 @@ pub struct Splits {
     pub next: Option<u64>,
     /// Why the current split cannot go on, or the next cannot begin.
     pub waiting_for: Option<String>,
+    /// Whether the next split only waits for replicas that are moving.
+    #[serde(default)]
+    pub waits_for_moves: bool,
     /// Why the last split was aborted.
     pub failure: Option<String>,
 }

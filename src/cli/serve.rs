@@ -6,7 +6,7 @@ use std::{env, io};
 
 use clap::Args;
 use weir_server::config::{Config, ConfigArgs, Mode};
-use weir_server::run::{self, RunError};
+use weir_server::run::{self, RunError, Stop};
 use weir_server::signals::Parent;
 
 use crate::client::print_stderr;
@@ -32,7 +32,7 @@ impl ServeArgs {
         } else {
             Parent::Any
         };
-        run::serve(config, Mode::Serve, parent, |bound| {
+        run::serve_until_stop(config, Mode::Serve, parent, |bound| {
             // The node serves even if stdout is closed.
             let _ = run::announce(&mut io::stdout().lock(), config, bound);
         })
@@ -43,12 +43,12 @@ impl ServeArgs {
 
 /// Replaces this process by a new one with the same arguments, if the server has stopped for that. The process keeps its id, so
 /// whatever has started it notices nothing. Otherwise, and if that fails, returns the error.
-pub(crate) fn restart_if_wanted(error: RunError) -> RunError {
-    if error.wants_restart()
+pub(crate) fn restart_if_wanted(stop: Stop) -> RunError {
+    if matches!(stop, Stop::Restart)
         && let Ok(program) = env::current_exe()
     {
         let cause = Command::new(program).args(env::args_os().skip(1)).exec();
         print_stderr(format_args!("weir: the process cannot restart itself: {cause}"));
     }
-    error
+    stop.into_error()
 }

@@ -32,5 +32,5 @@ impl FrontEnd {
 /// # Errors
 /// [`Refusal`] if the query is invalid, or the subscriptions cannot be read.
 pub async fn page(subscriptions: &dyn Subscriptions, uri: &Uri) -> Result<Value, Refusal> {
-    page_below(Client::node(), &*subscriptions.to_api(), None, uri).await
+    Ok(page_below(Client::node(), &*subscriptions.to_api(), None, uri).await?)
 }

@@ -10,7 +10,7 @@ pub const IMPORT_ROOT: &str = "/v1/import";
 pub const MAX_ID_BYTES: usize = 128;
 
 /// Refuses an import into a stream whose writers number their appends. They could resend what it adds, and that would count as new.
-pub const HAS_SEQUENCE_NUMBERS: CreateError = Mismatch::SequenceNumbers.error();
+pub const HAS_SEQUENCE_NUMBERS: CreateError = CreateError::ConfigMismatch(Mismatch::SequenceNumbers.text());
 
 pub(crate) const UNSUPPORTED: Fault = Fault::Unsupported("this server does not support imports");
 

@@ -63,11 +63,15 @@ impl Invariant {
 pub struct Violation(String);
 
 impl Violation {
-    /// The violation that has caused an error, if any. It travels as text, as the errors of a store and of openraft can carry
-    /// nothing else.
+    /// The violation that an I/O error carries, if any.
     #[must_use]
-    pub fn behind(error: &dyn fmt::Display) -> Option<Self> {
-        let text = error.to_string();
+    pub fn behind(error: &io::Error) -> Option<Self> {
+        error.get_ref()?.downcast_ref().cloned()
+    }
+
+    /// The violation in a text that its `Display` has written, for a released error that can carry nothing else.
+    #[must_use]
+    pub fn decode(text: &str) -> Option<Self> {
         let (_, rest) = text.split_once(PREFIX)?;
         Some(Self(rest.to_owned()))
     }

@@ -3,8 +3,8 @@
 //! | file | contents |
 //! |---|---|
 //! | `api` | the internal trait `StreamApi`, between the front end and the cluster |
-//! | `operation`, `error` | its requests, results and errors |
-//! | `reason` | the reasons of errors that code acts on, and their texts |
+//! | `operation`, `failure` | its requests, results and errors |
+//! | `reason` | the reasons of those errors, and their texts |
 //! | `service`, `streams` | the options of a write; watches on tails |
 //! | `feature` | the cluster version that each feature needs |
 //! | `invariant` | what replicas check while they run |
@@ -31,7 +31,7 @@
 //! | `sse` | Server-Sent Events framing (section 5.8) |
 //! | `time` | Timestamps, durations as text, and the trait [`Clock`] |
 //! | `headers` | The protocol's header names |
-//! | `compat/` | released items that the product itself does not use, such as the trait [`Streams`] |
+//! | `compat/` | released items that the product itself does not use, such as the trait [`Streams`] and its errors |
 //!
 //! `tests/` has one file of property tests and examples per module.
 //!
@@ -47,8 +47,9 @@ pub mod content_type;
 pub mod cursor;
 pub mod described;
 mod digits;
-pub mod error;
 pub mod etag;
+#[doc(hidden)]
+pub mod failure;
 pub mod feature;
 pub mod headers;
 pub mod import;
@@ -76,10 +77,15 @@ pub mod streams;
 pub mod time;
 pub mod usage;
 
+pub use compat::error;
 pub use content_type::ContentType;
 pub use described::Described;
 pub use error::{AppendError, AsFault, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, TrimError};
 pub use etag::{ETag, Incarnation, Reach};
+#[doc(hidden)]
+pub use failure::{
+    AppendFailure, CreateFailure, DeleteFailure, HasFault, HeadFailure, ReadFailure, StreamFault, TrimFailure,
+};
 pub use feature::Feature;
 pub use lengths::Lengths;
 pub use lifetime::Lifetime;

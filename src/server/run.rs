@@ -156,9 +156,48 @@ impl From<OpenError> for RunError {
     }
 }
 
+/// Why a server has stopped unasked. [`RunError`] is released, and cannot get a variant for a restart.
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum Stop {
+    /// It is to be started again in a new process, with the same arguments.
+    Restart,
+    /// It has failed.
+    Failed(RunError),
+}
+
+impl Stop {
+    /// The error of a process that does not start the server again.
+    #[must_use]
+    pub fn into_error(self) -> RunError {
+        match self {
+            Self::Restart => RunError::Cluster(RESTART.to_owned()),
+            Self::Failed(error) => error,
+        }
+    }
+}
+
+impl<E: Into<RunError>> From<E> for Stop {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
 /// Runs a server until it is asked to end or the storage fails. Calls `started` once, when this node belongs to a cluster,
 /// has recovered and responds to requests.
 pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl FnOnce(&Bound)) -> Result<(), RunError> {
+    let ended = serve_until_stop(config, mode, parent, started).await;
+    ended.map_err(Stop::into_error)
+}
+
+/// As [`serve`], for a caller that can restart the process.
+#[doc(hidden)]
+pub async fn serve_until_stop(
+    config: &Config,
+    mode: Mode,
+    parent: Parent,
+    started: impl FnOnce(&Bound),
+) -> Result<(), Stop> {
     let (started_sender, started_receiver) = oneshot::channel();
     let mut running = start(config, mode, parent, started_sender);
     tokio::select! {
@@ -175,11 +214,11 @@ fn start(
     mode: Mode,
     parent: Parent,
     started: oneshot::Sender<Bound>,
-) -> LocalBoxFuture<'_, Result<(), RunError>> {
+) -> LocalBoxFuture<'_, Result<(), Stop>> {
     Box::pin(run(config, mode, parent, started))
 }
 
-async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Sender<Bound>) -> Result<(), RunError> {
+async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Sender<Bound>) -> Result<(), Stop> {
     telemetry::start_logs(config);
     #[cfg(any(test, feature = "mutants"))]
     tracing::warn!(active = ?weir_mutant::chosen(), "this build has planted bugs");
@@ -212,7 +251,7 @@ async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Send
             signals.end_at_once_on_the_next();
             let closed = timeout(CLOSE_TIMEOUT, node.close()).await;
             let closed = closed.map_err(|_| RunError::TooSlow(CLOSE_TIMEOUT))?;
-            return closed.map_err(|cause| RunError::Close(cause.to_string()));
+            return closed.map_err(|cause| RunError::Close(cause.to_string()).into());
         }
     }
     let clients = process.serve_clients(&node, ports.client, &ports.bound, client_url)?;
@@ -465,13 +504,13 @@ impl<'a> Process<'a> {
     }
 
     /// Serves until a signal arrives, then shuts down gracefully.
-    async fn run(&self, node: Node, mut clients: Clients, mut signals: Signals) -> Result<(), RunError> {
+    async fn run(&self, node: Node, mut clients: Clients, mut signals: Signals) -> Result<(), Stop> {
         let signal = tokio::select! {
             (signal, _) = signals.next() => signal,
             cause = node.failed() => return Err(stop_for(&node, cause).await),
             ended = &mut clients.server => {
                 server_result(ended)?;
-                return Err(RunError::Serve("it stopped unexpectedly".to_owned()));
+                return Err(RunError::Serve("it stopped unexpectedly".to_owned()).into());
             }
         };
         tracing::info!(signal, "draining");
@@ -603,13 +642,13 @@ pub fn announce(out: &mut impl Write, config: &Config, bound: &Bound) -> io::Res
 }
 
 /// Why the process stops after [`Node::failed`]. A node that only has to restart is closed first.
-async fn stop_for(node: &Node, cause: String) -> RunError {
+async fn stop_for(node: &Node, cause: String) -> Stop {
     if !node.wants_restart() {
-        return storage_failed(cause);
+        return storage_failed(cause).into();
     }
     // Everything that was acknowledged is durable anyway.
     let _ = timeout(CLOSE_TIMEOUT, node.close()).await;
-    RunError::Cluster(RESTART.to_owned())
+    Stop::Restart
 }
 
 /// The process must stop, as its responses might differ from what is stored.

@@ -6,8 +6,8 @@ use weir_budget::{Client, Held};
 use weir_protocol::{StreamName, Timestamp};
 
 use crate::{
-    Acknowledgement, Answer, Claimed, Config, Created, ListOptions, Owner, Page, Pending, Refusal, StreamPositions,
-    Subscription, Update,
+    Acknowledgement, Answer, Claimed, Config, Created, ListOptions, Owner, Page, Pending, StreamPositions,
+    Subscription, SubscriptionFailure, Update,
 };
 
 /// All operations on subscriptions. The memory and the places in queues that an operation takes count for its `client`.
@@ -21,29 +21,39 @@ pub trait SubscriptionApi: Send + Sync {
         id: &str,
         config: Config,
         base_url: &str,
-    ) -> Result<Held<Created>, Refusal>;
+    ) -> Result<Held<Created>, SubscriptionFailure>;
 
     /// Describes a subscription.
-    async fn get(&self, client: &Client, id: &str) -> Result<Held<Subscription>, Refusal>;
+    async fn get(&self, client: &Client, id: &str) -> Result<Held<Subscription>, SubscriptionFailure>;
 
     /// The totals of a subscription that has more links than [`Self::get`] returns. `None` if that returns all pending ones.
     /// It waits for no memory, so the caller may hold the subscription.
-    async fn pending(&self, client: &Client, id: &str) -> Result<Option<Pending>, Refusal>;
+    async fn pending(&self, client: &Client, id: &str) -> Result<Option<Pending>, SubscriptionFailure>;
 
     /// The subscription with one page of its links, those after this stream by name. It has none after the last.
-    async fn page_of_links(&self, client: &Client, id: &str, after: &str) -> Result<Held<Subscription>, Refusal>;
+    async fn page_of_links(
+        &self,
+        client: &Client,
+        id: &str,
+        after: &str,
+    ) -> Result<Held<Subscription>, SubscriptionFailure>;
 
     /// Changes how wakes are delivered, and returns the subscription. Links and cursors stay.
-    async fn update(&self, client: &Client, id: &str, update: Update) -> Result<Held<Subscription>, Refusal>;
+    async fn update(
+        &self,
+        client: &Client,
+        id: &str,
+        update: Update,
+    ) -> Result<Held<Subscription>, SubscriptionFailure>;
 
     /// Removes a subscription.
-    async fn delete(&self, client: &Client, id: &str) -> Result<(), Refusal>;
+    async fn delete(&self, client: &Client, id: &str) -> Result<(), SubscriptionFailure>;
 
     /// Links streams by name. The positions in `named` are ignored.
-    async fn link(&self, client: &Client, id: &str, named: StreamPositions) -> Result<(), Refusal>;
+    async fn link(&self, client: &Client, id: &str, named: StreamPositions) -> Result<(), SubscriptionFailure>;
 
     /// Removes an explicit link.
-    async fn unlink(&self, client: &Client, id: &str, stream: &StreamName) -> Result<(), Refusal>;
+    async fn unlink(&self, client: &Client, id: &str, stream: &StreamName) -> Result<(), SubscriptionFailure>;
 
     /// Gives the wake to a worker, which keeps it only while its credentials `login` are valid. They expire at
     /// `expires_at`, in seconds since 1970.
@@ -54,11 +64,11 @@ pub trait SubscriptionApi: Send + Sync {
         expires_at: Option<u64>,
         id: &str,
         worker: String,
-    ) -> Result<Held<Claimed>, Refusal>;
+    ) -> Result<Held<Claimed>, SubscriptionFailure>;
 
     /// Verifies a wake token, so that the front end can reject a request before it reads the body. Returns the client
     /// whose limits apply to the request. The error does not reveal whether the subscription exists.
-    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal>;
+    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, SubscriptionFailure>;
 
     /// Advances cursors, then renews the lease or ends the wake. Returns whether another wake follows.
     async fn acknowledge(
@@ -68,10 +78,16 @@ pub trait SubscriptionApi: Send + Sync {
         token: &str,
         report: Acknowledgement,
         is_callback: bool,
-    ) -> Result<bool, Refusal>;
+    ) -> Result<bool, SubscriptionFailure>;
 
     /// Releases the wake without acknowledging anything.
-    async fn release(&self, client: &Client, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal>;
+    async fn release(
+        &self,
+        client: &Client,
+        id: &str,
+        token: &str,
+        report: Acknowledgement,
+    ) -> Result<(), SubscriptionFailure>;
 
     /// Up to `limit` subscriptions after the id `after` that begin with `prefix`, in the order of their ids.
     async fn list(
@@ -81,14 +97,14 @@ pub trait SubscriptionApi: Send + Sync {
         after: Option<&str>,
         limit: usize,
         options: &ListOptions,
-    ) -> Result<Held<Page>, Refusal>;
+    ) -> Result<Held<Page>, SubscriptionFailure>;
 
     /// Converts a time of a subscription's [`crate::Wake`] from the steady clock, if that is known here.
     fn time_of_day(&self, id: &str, steady_ms: u64) -> Option<Timestamp>;
 
     /// The receiver's last responses, the newest first.
-    async fn answers(&self, client: &Client, id: &str) -> Result<Vec<Answer>, Refusal>;
+    async fn answers(&self, client: &Client, id: &str) -> Result<Vec<Answer>, SubscriptionFailure>;
 
     /// The public keys of webhooks' signatures, as JWKs. The first is the one that signs.
-    async fn keys(&self, client: &Client) -> Result<Vec<Value>, Refusal>;
+    async fn keys(&self, client: &Client) -> Result<Vec<Value>, SubscriptionFailure>;
 }

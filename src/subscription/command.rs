@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::config::Config;
 use crate::error::{Code, Refusal};
+use crate::error::{STILL_DELETING, SubscriptionFailure};
 use crate::headers::Headers;
 use crate::secrets::{Secrets, Seed};
 use crate::state::{Owner, Subscription};
@@ -458,6 +459,16 @@ impl Reply {
             Some(response) => Ok(response),
             None => Err(Refusal::new(Code::Internal, "a command had no reply")),
         }
+    }
+
+    /// As [`Self::into_result`], for Weir's own crates. The stored form has only a text for some reasons.
+    #[doc(hidden)]
+    pub fn decode_result(self) -> Result<Response, SubscriptionFailure> {
+        self.into_result()
+            .map_err(|refusal| match (refusal.code, refusal.message.as_str()) {
+                (Code::Unavailable, STILL_DELETING) => SubscriptionFailure::StillDeleting,
+                _ => refusal.into(),
+            })
     }
 }
 

@@ -12,7 +12,7 @@ use weir_protocol::{StreamName, Timestamp};
 use crate::api::SubscriptionApi;
 use crate::{
     Acknowledgement, Answer, Claimed, Code, Config, Created, ListOptions, Owner, Page, Pending, Refusal,
-    StreamPositions, Subscription, Update,
+    StreamPositions, Subscription, SubscriptionFailure, Update,
 };
 
 /// All operations on subscriptions.
@@ -163,36 +163,46 @@ impl<P: Deref<Target: Subscriptions> + Send + Sync> SubscriptionApi for Adapter<
         id: &str,
         config: Config,
         base_url: &str,
-    ) -> Result<Held<Created>, Refusal> {
-        serve_held(client, self.0.create_for(owner, id, config, base_url)).await
+    ) -> Result<Held<Created>, SubscriptionFailure> {
+        Ok(serve_held(client, self.0.create_for(owner, id, config, base_url)).await?)
     }
 
-    async fn get(&self, client: &Client, id: &str) -> Result<Held<Subscription>, Refusal> {
-        serve_held(client, self.0.get(id)).await
+    async fn get(&self, client: &Client, id: &str) -> Result<Held<Subscription>, SubscriptionFailure> {
+        Ok(serve_held(client, self.0.get(id)).await?)
     }
 
-    async fn pending(&self, client: &Client, id: &str) -> Result<Option<Pending>, Refusal> {
-        serve(client, self.0.pending(id)).await
+    async fn pending(&self, client: &Client, id: &str) -> Result<Option<Pending>, SubscriptionFailure> {
+        Ok(serve(client, self.0.pending(id)).await?)
     }
 
-    async fn page_of_links(&self, client: &Client, id: &str, after: &str) -> Result<Held<Subscription>, Refusal> {
-        serve_held(client, self.0.page_of_links(id, after)).await
+    async fn page_of_links(
+        &self,
+        client: &Client,
+        id: &str,
+        after: &str,
+    ) -> Result<Held<Subscription>, SubscriptionFailure> {
+        Ok(serve_held(client, self.0.page_of_links(id, after)).await?)
     }
 
-    async fn update(&self, client: &Client, id: &str, update: Update) -> Result<Held<Subscription>, Refusal> {
-        serve_held(client, self.0.update(id, update)).await
+    async fn update(
+        &self,
+        client: &Client,
+        id: &str,
+        update: Update,
+    ) -> Result<Held<Subscription>, SubscriptionFailure> {
+        Ok(serve_held(client, self.0.update(id, update)).await?)
     }
 
-    async fn delete(&self, client: &Client, id: &str) -> Result<(), Refusal> {
-        serve(client, self.0.delete(id)).await
+    async fn delete(&self, client: &Client, id: &str) -> Result<(), SubscriptionFailure> {
+        Ok(serve(client, self.0.delete(id)).await?)
     }
 
-    async fn link(&self, client: &Client, id: &str, named: StreamPositions) -> Result<(), Refusal> {
-        serve(client, self.0.link(id, named)).await
+    async fn link(&self, client: &Client, id: &str, named: StreamPositions) -> Result<(), SubscriptionFailure> {
+        Ok(serve(client, self.0.link(id, named)).await?)
     }
 
-    async fn unlink(&self, client: &Client, id: &str, stream: &StreamName) -> Result<(), Refusal> {
-        serve(client, self.0.unlink(id, stream)).await
+    async fn unlink(&self, client: &Client, id: &str, stream: &StreamName) -> Result<(), SubscriptionFailure> {
+        Ok(serve(client, self.0.unlink(id, stream)).await?)
     }
 
     async fn claim(
@@ -202,12 +212,12 @@ impl<P: Deref<Target: Subscriptions> + Send + Sync> SubscriptionApi for Adapter<
         expires_at: Option<u64>,
         id: &str,
         worker: String,
-    ) -> Result<Held<Claimed>, Refusal> {
-        serve_held(client, self.0.claim_for(login, expires_at, id, worker)).await
+    ) -> Result<Held<Claimed>, SubscriptionFailure> {
+        Ok(serve_held(client, self.0.claim_for(login, expires_at, id, worker)).await?)
     }
 
-    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
-        self.0.authenticate(id, token).await
+    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, SubscriptionFailure> {
+        Ok(self.0.authenticate(id, token).await?)
     }
 
     async fn acknowledge(
@@ -217,12 +227,18 @@ impl<P: Deref<Target: Subscriptions> + Send + Sync> SubscriptionApi for Adapter<
         token: &str,
         report: Acknowledgement,
         is_callback: bool,
-    ) -> Result<bool, Refusal> {
-        serve(client, self.0.acknowledge(id, token, report, is_callback)).await
+    ) -> Result<bool, SubscriptionFailure> {
+        Ok(serve(client, self.0.acknowledge(id, token, report, is_callback)).await?)
     }
 
-    async fn release(&self, client: &Client, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
-        serve(client, self.0.release(id, token, report)).await
+    async fn release(
+        &self,
+        client: &Client,
+        id: &str,
+        token: &str,
+        report: Acknowledgement,
+    ) -> Result<(), SubscriptionFailure> {
+        Ok(serve(client, self.0.release(id, token, report)).await?)
     }
 
     async fn list(
@@ -232,19 +248,19 @@ impl<P: Deref<Target: Subscriptions> + Send + Sync> SubscriptionApi for Adapter<
         after: Option<&str>,
         limit: usize,
         options: &ListOptions,
-    ) -> Result<Held<Page>, Refusal> {
-        serve_held(client, self.0.list_with(prefix, after, limit, options)).await
+    ) -> Result<Held<Page>, SubscriptionFailure> {
+        Ok(serve_held(client, self.0.list_with(prefix, after, limit, options)).await?)
     }
 
     fn time_of_day(&self, id: &str, steady_ms: u64) -> Option<Timestamp> {
         self.0.time_of_day_for(id, steady_ms)
     }
 
-    async fn answers(&self, client: &Client, id: &str) -> Result<Vec<Answer>, Refusal> {
-        serve(client, self.0.answers(id)).await
+    async fn answers(&self, client: &Client, id: &str) -> Result<Vec<Answer>, SubscriptionFailure> {
+        Ok(serve(client, self.0.answers(id)).await?)
     }
 
-    async fn keys(&self, client: &Client) -> Result<Vec<Value>, Refusal> {
-        serve(client, self.0.keys()).await
+    async fn keys(&self, client: &Client) -> Result<Vec<Value>, SubscriptionFailure> {
+        Ok(serve(client, self.0.keys()).await?)
     }
 }

@@ -1,7 +1,7 @@
 //! Refusals, with the protocol's codes.
 
 use thiserror::Error;
-use weir_protocol::Fault;
+use weir_protocol::{Fault, StreamFault};
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $variant:ident = $number:literal $status:literal $name:literal;)+) => {
@@ -126,18 +126,61 @@ impl Refusal {
 
 impl From<Fault> for Refusal {
     fn from(fault: Fault) -> Self {
-        let code = match fault {
-            Fault::Unavailable(_) => Code::Unavailable,
-            Fault::Overloaded => Code::Overloaded,
-            Fault::OutcomeUnknown => Code::OutcomeUnknown,
-            Fault::Unsupported(_) => Code::NotSupported,
-            Fault::QuotaExceeded { .. } | Fault::StorageFull => Code::StorageFull,
-            Fault::TooLarge => Code::TooLarge,
-            Fault::Storage(_) | Fault::Damaged { .. } => Code::Internal,
-            Fault::LoginNeeded => Code::LoginNeeded,
-            Fault::Forbidden(_) => Code::Forbidden,
-            Fault::LimitReached { .. } => Code::LimitReached,
-        };
-        Self::new(code, fault.to_string())
+        SubscriptionFailure::Fault(fault.into()).into()
+    }
+}
+
+/// Why a create is refused while its predecessor's links are being removed. Replicas store this text.
+#[doc(hidden)]
+pub const STILL_DELETING: &str = "an earlier subscription with this id is still being deleted";
+
+/// Why an operation on a subscription fails, in Weir's own crates. A [`Refusal`] is what replicas store, and programs get.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum SubscriptionFailure {
+    /// The request is wrong, or does not fit the subscription's state.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The links of a deleted subscription with this id are being removed. Each attempt removes more of them.
+    #[error("{STILL_DELETING}")]
+    StillDeleting,
+    /// See [`StreamFault`].
+    #[error(transparent)]
+    Fault(#[from] StreamFault),
+}
+
+impl SubscriptionFailure {
+    /// The code that a client gets.
+    #[must_use]
+    pub fn code(&self) -> Code {
+        match self {
+            Self::Refused(refusal) => refusal.code,
+            Self::StillDeleting => Code::Unavailable,
+            Self::Fault(fault) => code_of(fault),
+        }
+    }
+}
+
+impl From<SubscriptionFailure> for Refusal {
+    fn from(failure: SubscriptionFailure) -> Self {
+        match failure {
+            SubscriptionFailure::Refused(refusal) => refusal,
+            other => Self::new(other.code(), other.to_string()),
+        }
+    }
+}
+
+fn code_of(fault: &StreamFault) -> Code {
+    match fault {
+        StreamFault::Unavailable(_) => Code::Unavailable,
+        StreamFault::Overloaded => Code::Overloaded,
+        StreamFault::OutcomeUnknown => Code::OutcomeUnknown,
+        StreamFault::Unsupported(_) | StreamFault::TooManyStreams => Code::NotSupported,
+        StreamFault::QuotaExceeded { .. } | StreamFault::StorageFull => Code::StorageFull,
+        StreamFault::TooLarge => Code::TooLarge,
+        StreamFault::Storage(_) | StreamFault::Damaged { .. } => Code::Internal,
+        StreamFault::LoginNeeded | StreamFault::LoginEnded => Code::LoginNeeded,
+        StreamFault::Forbidden { .. } => Code::Forbidden,
+        StreamFault::LimitReached { .. } => Code::LimitReached,
     }
 }

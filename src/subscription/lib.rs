@@ -67,6 +67,8 @@ pub use compat::Subscriptions;
 pub use config::{Config, Reach};
 pub use duty::{Due, Duties};
 pub use error::{Code, Refusal};
+#[doc(hidden)]
+pub use error::{STILL_DELETING, SubscriptionFailure};
 pub use glob::Glob;
 pub use headers::Headers;
 pub use limits::{

@@ -36,7 +36,7 @@ impl Invariants {
     }
 
     /// Stops the replica if the cause of this error is a violation.
-    pub(super) fn note_error(&self, error: &dyn std::fmt::Display) {
+    pub(super) fn note_error(&self, error: &io::Error) {
         if let Some(violation) = Violation::behind(error) {
             self.stop(violation);
         }

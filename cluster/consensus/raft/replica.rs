@@ -72,6 +72,8 @@ pub struct OpenReplicaError {
     /// Whether the log is intact, and only the state is missing.
     pub is_state_lost: bool,
     log_damage: Option<String>,
+    /// What has stopped it while it applied its log.
+    pub violation: Option<Violation>,
 }
 
 impl OpenReplicaError {
@@ -123,6 +125,7 @@ impl Replica {
             reason,
             is_state_lost: false,
             log_damage: opened_log.damage().cause(),
+            violation: opened_log.invariants.violation().cloned(),
         };
         let machine = Arc::clone(&options.machine);
         let mut state =
@@ -231,8 +234,8 @@ impl Replica {
     }
 
     /// Stops the replica if a violation has caused this error of its store. Any task that uses the store may learn of it first.
-    pub fn note_error(&self, error: &str) {
-        self.handle.log.invariants.note_error(&error);
+    pub fn note_error(&self, error: &std::io::Error) {
+        self.handle.log.invariants.note_error(error);
     }
 
     /// The damage in its log that stops this replica, if there is any.

@@ -1,6 +1,6 @@
 //! Random histories: eight groups give the same responses as one store.
 
-use weir_protocol::{DeleteError, Run};
+use weir_protocol::{DeleteFailure, HeadError, Run};
 use weir_storage::{MemoryStorage, Moment, Storage as _};
 
 use super::*;
@@ -73,7 +73,7 @@ async fn run(seed: u64) {
             // Mostly creates free names, and does something else to existing ones.
             dice if dice == 0 || (is_free && dice < 9) => {
                 let create = random_create(&mut random, &one, &names, is_json, now);
-                let expected = one.create_stream(name, create.clone(), now);
+                let expected = one.create_stream(name, create.clone(), now).map_err(Into::into);
                 assert_eq!(
                     world.create(name, create.clone()).await,
                     expected,
@@ -90,13 +90,13 @@ async fn run(seed: u64) {
                 let words: Vec<&str> = (0..count).map(|_| words[random.usize(..words.len())]).collect();
                 let mut append = append(if is_json { "application/json" } else { "text/plain" }, &words);
                 append.close = random.u8(..20) == 0;
-                let expected = one.append(name, append.clone(), now);
+                let expected = one.append(name, append.clone(), now).map_err(Into::into);
                 assert_eq!(world.try_append(name, append).await, expected, "{context}");
             }
             5..=6 => {
-                let expected = one.delete(name, now);
+                let expected = one.delete(name, now).map_err(Into::into);
                 assert_eq!(world.try_delete(name).await, expected, "{context}");
-                assert!(!matches!(expected, Err(DeleteError::Fault(_))));
+                assert!(!matches!(expected, Err(DeleteFailure::Fault(_))));
                 world.settle_all().await;
             }
             _ => {
@@ -106,7 +106,7 @@ async fn run(seed: u64) {
                     _ => ReadFrom::At(Offset::new(random_offset(&mut random, &one, name, now)).unwrap()),
                 };
                 let max_bytes = random.u64(0..60);
-                let expected = one.read(name, from, max_bytes, now).map(response);
+                let expected = one.read(name, from, max_bytes, now).map(response).map_err(Into::into);
                 let read = world.read(name, from, max_bytes).await.map(response);
                 assert_eq!(read, expected, "{context}: {from:?}, {max_bytes}");
                 bytes_read += expected.map_or(0, |(bytes, ..)| bytes.len());
@@ -125,12 +125,13 @@ async fn run(seed: u64) {
         assert_eq!(
             read,
             one.read(name, ReadFrom::Start, 1 << 20, world.clock.now().into())
-                .map(response),
+                .map(response)
+                .map_err(Into::into),
             "{name}"
         );
     }
     for name in &names {
-        let expected = one.delete(name, world.clock.now().into());
+        let expected = one.delete(name, world.clock.now().into()).map_err(Into::into);
         assert_eq!(world.try_delete(name).await, expected, "{name}");
         world.settle_all().await;
     }
@@ -141,7 +142,7 @@ async fn run(seed: u64) {
             Err(HeadError::NotFound),
             "{name}"
         );
-        assert_eq!(world.head(name).await, Err(HeadError::NotFound), "{name}");
+        assert_eq!(world.head(name).await, Err(HeadFailure::NotFound), "{name}");
     }
 }
 

@@ -15,9 +15,9 @@ use tokio::net::TcpListener;
 use weir_budget::Client;
 use weir_consensus::version::Versions;
 use weir_protocol::{
-    Append, AppendError, Appended, Clock, Consistency, ContentType, Create, CreateError, CreateStreamResult, Created,
-    DeleteError, Fault, ForkRequest, HeadError, Lifetime, Offset, Payload, Read, ReadError, ReadFrom, ReadResult,
-    StreamName, Timestamp, WriteResult,
+    Append, AppendFailure, Appended, Clock, Consistency, ContentType, Create, CreateFailure, CreateStreamResult,
+    Created, DeleteFailure, ForkRequest, HeadFailure, Lifetime, Offset, Payload, Read, ReadFailure, ReadFrom,
+    ReadResult, StreamFault, StreamName, Timestamp, WriteResult,
 };
 use weir_storage::{Reference, ResolvedOrigin, Retained};
 
@@ -126,7 +126,7 @@ fn messages(result: &ReadResult) -> Vec<String> {
 }
 
 /// The result of a write without a precondition.
-fn plain<T, E: From<Fault>>(result: WriteResult<T, E>) -> Result<T, E> {
+fn plain<T, E: From<StreamFault>>(result: WriteResult<T, E>) -> Result<T, E> {
     result
         .map(|written| written.result)
         .map_err(weir_storage::command::unconditional)
@@ -173,7 +173,7 @@ impl World {
         names.next().unwrap()
     }
 
-    async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
+    async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateFailure> {
         plain(
             self.streams()
                 .create(Client::node(), name, create, Default::default())
@@ -181,7 +181,7 @@ impl World {
         )
     }
 
-    async fn try_append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
+    async fn try_append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendFailure> {
         plain(
             self.streams()
                 .append(Client::node(), name, append, Default::default())
@@ -189,7 +189,7 @@ impl World {
         )
     }
 
-    async fn try_delete(&self, name: &StreamName) -> Result<(), DeleteError> {
+    async fn try_delete(&self, name: &StreamName) -> Result<(), DeleteFailure> {
         plain(self.streams().delete(Client::node(), name, Default::default()).await)
     }
 
@@ -206,7 +206,7 @@ impl World {
         self.try_delete(name).await.unwrap();
     }
 
-    async fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadError> {
+    async fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadFailure> {
         let read = Read {
             from,
             max_bytes,
@@ -225,7 +225,7 @@ impl World {
         messages(&result).concat()
     }
 
-    async fn head(&self, name: &StreamName) -> Result<(), HeadError> {
+    async fn head(&self, name: &StreamName) -> Result<(), HeadFailure> {
         self.streams()
             .head(Client::node(), name, Consistency::Linearizable)
             .await
@@ -234,7 +234,7 @@ impl World {
 
     // The steps of creating a fork, so that tests can leave some out.
 
-    async fn retain(&self, name: &StreamName, create: &Create) -> Result<Retained, CreateError> {
+    async fn retain(&self, name: &StreamName, create: &Create) -> Result<Retained, CreateFailure> {
         let fork_id = self.last_fork_id.fetch_add(1, Ordering::SeqCst) + 1;
         let request = create.fork.clone().unwrap();
         Ok(self
@@ -245,7 +245,7 @@ impl World {
             .0)
     }
 
-    async fn adopt(&self, name: &StreamName, create: &Create, retained: &Retained) -> Result<Created, CreateError> {
+    async fn adopt(&self, name: &StreamName, create: &Create, retained: &Retained) -> Result<Created, CreateFailure> {
         let given = ResolvedOrigin::Retained(retained.clone());
         let written = self
             .streams()

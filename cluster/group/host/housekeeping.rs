@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use weir_consensus::blocking::{blocking, blocking_write};
 use weir_consensus::raft::rest;
-use weir_protocol::Fault;
+use weir_protocol::StreamFault;
 use weir_storage::command::Command;
 use weir_storage::features::split::Phase;
 use weir_storage::{MemtableBudget, StorageError};
@@ -14,6 +14,7 @@ use super::Host;
 use super::checkpoint_plan::{Facts, Haste, LastWrite, plan};
 use super::reclaim::reclaim;
 use super::replica::LocalReplica;
+use crate::group::state::snapshot::io_error;
 use crate::limits::{HOUSEKEEPING_INTERVAL, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, WRITE_TIMEOUT};
 
 /// Operators name it in `log_filter`, so it does not follow the module's path.
@@ -92,7 +93,7 @@ pub(crate) async fn make_checkpoints(host: Weak<Host>) {
         let _flushing = local.flushing.lock().await;
         let made = checkpointer.checkpoint_from(min_bytes).await;
         if let Err(error) = made {
-            if host.fail(&local, "a checkpoint failed", &error.to_string()) {
+            if host.fail(&local, "a checkpoint failed", &std::io::Error::other(error)) {
                 return;
             }
             continue;
@@ -123,7 +124,7 @@ pub(crate) async fn maintain_store(host: Weak<Host>) {
         };
         if let Some(local) = host.local()
             && let Err(error) = maintain(&host, &local).await
-            && host.fail(&local, "the store's maintenance failed", &error.to_string())
+            && host.fail(&local, "the store's maintenance failed", &io_error(error))
         {
             return;
         }
@@ -152,11 +153,11 @@ impl Host {
             storage
                 .replica()
                 .map_or(Ok(false), |store| store.flush_partly())
-                .map_err(std::io::Error::other)
+                .map_err(io_error)
         })
         .await;
         flushed.flatten().unwrap_or_else(|error| {
-            self.fail(&local, "a flush failed", &error.to_string());
+            self.fail(&local, "a flush failed", &error);
             false
         })
     }
@@ -165,7 +166,7 @@ impl Host {
     /// the node at every start. With other replicas, it only takes the damaged one offline for its repair.
     ///
     /// An expiry is always rehearsed. That reads its many records now, when no write has to wait for them.
-    pub(crate) async fn rehearse(&self, command: &Command) -> Result<(), Fault> {
+    pub(crate) async fn rehearse(&self, command: &Command) -> Result<(), StreamFault> {
         let is_housekeeping = matches!(
             command,
             Command::Expire(_)
@@ -187,7 +188,7 @@ impl Host {
         let command = command.clone();
         // Boxed, as every write's future would otherwise have its size.
         match Box::pin(self.read_replica_store(move |store| store.rehearse(at, command))).await {
-            Err(damage @ Fault::Damaged { .. }) if must_be_intact => Err(damage),
+            Err(damage @ StreamFault::Damaged { .. }) if must_be_intact => Err(damage),
             // Applying the command reports any other failure.
             _ => Ok(()),
         }
@@ -195,13 +196,13 @@ impl Host {
 
     /// Stops the node because a store failed. Returns `false`, and leaves the node running, if the replica was
     /// removed meanwhile or will be rebuilt.
-    pub(crate) fn fail(&self, local: &Arc<LocalReplica>, what: &str, error: &str) -> bool {
+    pub(crate) fn fail(&self, local: &Arc<LocalReplica>, what: &str, error: &std::io::Error) -> bool {
         local.has_failed.store(true, Ordering::Relaxed);
         local.replica.note_error(error);
         let is_failure = self.is_current(local) && !self.survives_failure(local);
         if is_failure {
-            tracing::error!(target: LOG_TARGET, group = self.id, error, "{what}");
-            self.context.supervisor.failed().send_replace(Some(error.to_owned()));
+            tracing::error!(target: LOG_TARGET, group = self.id, error = error.to_string(), "{what}");
+            self.context.supervisor.failed().send_replace(Some(error.to_string()));
         }
         is_failure
     }

@@ -4,22 +4,21 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use weir_consensus::limits::LEADER_CHECK_INTERVAL;
-use weir_protocol::Fault;
+use weir_protocol::StreamFault;
 use weir_protocol::reason::FaultReason;
 
 use super::LeaderTracker;
 
-const NO_MAJORITY: Fault =
-    Fault::Unavailable("a majority of this stream's replicas is unreachable, so writes and up-to-date reads fail");
+const NO_MAJORITY: StreamFault = FaultReason::NoMajority.fault();
 
-const STALLED: Fault = Fault::Unavailable("this node's disk has stalled; try another node");
+const STALLED: StreamFault = FaultReason::Stalled.fault();
 
 /// How long a request tries on a node that is cut off. The diagnosis may be outdated, as a leader may just have been elected.
 const CUT_OFF_GRACE: Duration = Duration::from_secs(1);
 
 impl LeaderTracker {
     /// Why a write or a linearizable read that has waited for this long should give up.
-    pub(crate) fn outage(&self, waited: Duration) -> Option<Fault> {
+    pub(crate) fn outage(&self, waited: Duration) -> Option<StreamFault> {
         if self.host.lacks_majority() {
             return Some(NO_MAJORITY);
         }
@@ -28,7 +27,7 @@ impl LeaderTracker {
     }
 
     /// An outage for which this node is to blame.
-    pub(crate) fn node_outage(&self) -> Option<Fault> {
+    pub(crate) fn node_outage(&self) -> Option<StreamFault> {
         if self.host.avoids(self.host.context.node) {
             Some(STALLED)
         } else if self.host.context.health.is_cut_off() && self.confirmations.is_overdue() {
@@ -44,7 +43,7 @@ impl LeaderTracker {
         self.current().is_none_or(|(_, node)| limits.admit_stream(node))
     }
 
-    pub(crate) async fn until_outage(&self) -> Fault {
+    pub(crate) async fn until_outage(&self) -> StreamFault {
         let began = Instant::now();
         loop {
             if let Some(fault) = self.outage(began.elapsed()) {

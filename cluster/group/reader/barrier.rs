@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::{mpsc, oneshot, watch as signal};
 use tokio::time::Instant;
-use weir_protocol::Fault;
+use weir_protocol::StreamFault;
 use weir_protocol::reason::FaultReason;
 
 use crate::group::faults::NOT_SERVING;
@@ -19,7 +19,7 @@ use crate::group::trace::Spans;
 use crate::group::wait::until_changed;
 use crate::limits::{LEADER_PAUSE, MAX_READ_LAG, MAX_WAITING_READS, READ_TIMEOUT};
 
-const NO_READ_INDEX: Fault = Fault::Unavailable("no leader is available to confirm that the read is up to date");
+const NO_READ_INDEX: StreamFault = FaultReason::NoReadIndex.fault();
 
 /// The reads that wait for a read index.
 pub(crate) struct ReadBarrier {
@@ -29,7 +29,7 @@ pub(crate) struct ReadBarrier {
     pub(super) forwarded: ForwardedReads,
 }
 
-type Waiter = oneshot::Sender<Result<Arc<LocalReplica>, Fault>>;
+type Waiter = oneshot::Sender<Result<Arc<LocalReplica>, StreamFault>>;
 
 /// Keeps a node's eventually consistent reads monotonic: after another replica has served a read, the local one must pass the
 /// read barrier again.
@@ -72,7 +72,7 @@ impl ReadBarrier {
 
     /// Waits until the local replica has applied everything that was acknowledged before this call. Returns that
     /// replica, as another may have replaced it meanwhile.
-    pub(crate) async fn pass(&self) -> Result<Arc<LocalReplica>, Fault> {
+    pub(crate) async fn pass(&self) -> Result<Arc<LocalReplica>, StreamFault> {
         let forwarded = self.forwarded.count();
         if let Some(local) = self.host.local().filter(|local| local.replica.reader.is_up_to_date()) {
             self.record_passed(&local, forwarded).await;
@@ -80,7 +80,7 @@ impl ReadBarrier {
         }
         let (waiter, passed) = oneshot::channel();
         let _spans = Spans::current().step("read barrier", self.host.id);
-        self.waiters.try_send(waiter).map_err(|_| Fault::Overloaded)?;
+        self.waiters.try_send(waiter).map_err(|_| StreamFault::Overloaded)?;
         match tokio::time::timeout(READ_TIMEOUT, passed).await {
             Ok(Ok(result)) => result,
             _ => Err(NO_READ_INDEX),
@@ -88,7 +88,7 @@ impl ReadBarrier {
     }
 
     /// Gets a read index from the leader, and waits until `local` has applied it.
-    async fn round(&self, local: &Arc<LocalReplica>) -> Result<(), Fault> {
+    async fn round(&self, local: &Arc<LocalReplica>) -> Result<(), StreamFault> {
         let deadline = Instant::now() + READ_TIMEOUT;
         let forwarded = self.forwarded.count();
         // Removing the replica waits until nothing holds it, so a round ends when that begins.

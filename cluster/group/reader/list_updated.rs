@@ -6,7 +6,7 @@ use weir_budget::Client;
 use weir_consensus::peer::{MemoryPermit, Method, Status};
 use weir_proto::entry as pb;
 use weir_protocol::list_filter::{by_update, merge_by_update};
-use weir_protocol::{Consistency, Fault, ListError, ListPage, ListRequest, Timestamp};
+use weir_protocol::{Consistency, ListPage, ListRequest, StreamFault, Timestamp};
 use weir_storage::Moment;
 use weir_storage::contract::Storage;
 
@@ -25,7 +25,7 @@ fn scan(
     updated_at: Option<Timestamp>,
     budget: u64,
     now: Moment,
-) -> Result<Scanned, Fault> {
+) -> Result<Scanned, StreamFault> {
     let last = updated_at.map(std::cmp::Reverse).zip(request.after.as_deref());
     let mut next = ListRequest {
         after: None,
@@ -35,9 +35,7 @@ fn scan(
     let mut page = ListPage::default();
     let mut scanned = 0;
     loop {
-        let mut part = storage
-            .list_streams(&next, now)
-            .map_err(|ListError::Fault(fault)| fault)?;
+        let mut part = storage.list_streams(&next, now)?;
         scanned += part.streams.len() as u64;
         next.after = if part.more {
             part.streams.last().map(|stream| stream.name.to_string())
@@ -62,7 +60,7 @@ impl Reader {
         updated_at: Option<Timestamp>,
         budget: u64,
         consistency: Consistency,
-    ) -> Result<Scanned, Fault> {
+    ) -> Result<Scanned, StreamFault> {
         let permit = &mut MemoryPermit::default();
         let result = self
             .list_updated_local(request.clone(), updated_at, budget, consistency, permit)
@@ -78,7 +76,7 @@ impl Reader {
                 .ask_with(client, consistency, Method::ListUpdated, &request, READ_TIMEOUT)
                 .await?;
             let page = list_response_from_pb(reply.list.unwrap_or_default()).map_err(|_| UNREACHABLE)?;
-            Ok((page.map_err(|ListError::Fault(fault)| fault)?, reply.scanned))
+            Ok((page?, reply.scanned))
         };
         self.with_failover(result, consistency, remote).await
     }
@@ -90,7 +88,7 @@ impl Reader {
         budget: u64,
         consistency: Consistency,
         permit: &mut MemoryPermit,
-    ) -> Result<Scanned, Fault> {
+    ) -> Result<Scanned, StreamFault> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         let max_streams = request.limit.saturating_add(LISTED_PER_STEP) as u64;
         permit.acquire(LISTED_BYTES.saturating_mul(max_streams)).await?;

@@ -9,6 +9,9 @@ use weir_storage::{Export, Import, StorageError};
 use super::staging::StagedFile;
 
 pub(crate) fn io_error(error: StorageError) -> io::Error {
+    if let Some(violation) = error.violation() {
+        return violation.into();
+    }
     match error {
         StorageError::Full => io::Error::new(io::ErrorKind::StorageFull, error),
         error => io::Error::other(error),

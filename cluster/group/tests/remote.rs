@@ -16,7 +16,7 @@ use weir_consensus::peer::{Addresses, Dispatch, Incoming, Method, Network, Peers
 use weir_consensus::raft::Rounds;
 use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk};
 use weir_proto::peer::Frame;
-use weir_protocol::{Consistency, Fault, HeadError, StreamName};
+use weir_protocol::{Consistency, HeadFailure, StreamFault, StreamName};
 use weir_storage::MemoryStorage;
 use weir_storage::command::Touch;
 
@@ -173,7 +173,7 @@ async fn write_to_slow_leader_is_sent_once() {
     let (_, _, reply) = world.asked.lock().pop().unwrap();
     reply.send(Status::StorageFull, Bytes::new()).await;
     let response = timeout(PATIENCE, writing).await.unwrap().unwrap();
-    assert_eq!(response, Err(Fault::StorageFull));
+    assert_eq!(response, Err(StreamFault::StorageFull));
 }
 
 /// The leader may be overloaded, and still leads.
@@ -219,7 +219,7 @@ async fn remote_reads_are_limited_per_group() {
     }
     world.until_asked(Method::Head, MAX_GROUP_REMOTE_READS).await;
     let refused = timeout(PATIENCE, head(0)).await.unwrap().unwrap();
-    assert_eq!(refused, Err(HeadError::Fault(Fault::Overloaded)));
+    assert_eq!(refused, Err(HeadFailure::Fault(StreamFault::Overloaded)));
     // Neither the other group nor a watch is refused.
     waiting.push(head(1));
     world.until_asked(Method::Head, MAX_GROUP_REMOTE_READS + 1).await;
@@ -299,7 +299,7 @@ async fn late_forwarded_read_returns_to_local_replica() {
         group.reader.head(Client::node(), &name, Consistency::Linearizable),
         catch_up
     );
-    assert_eq!(head, Err(HeadError::NotFound));
+    assert_eq!(head, Err(HeadFailure::NotFound));
     group.host.set_local(None);
     local.replica.close().await.unwrap();
 }

@@ -14,7 +14,8 @@ use tokio::time::Instant;
 use weir_budget::{Governor, Reservation};
 use weir_consensus::peer::is_large;
 use weir_proto::entry as pb;
-use weir_protocol::{Fault, Payload};
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Payload, StreamFault};
 use weir_storage::command::{Command, Reply};
 
 use crate::group::room::{batch_needs_room, needs_room};
@@ -24,7 +25,7 @@ use crate::limits::{
 };
 
 /// The response to a write that was not applied.
-pub(crate) const NO_LEADER: Fault = Fault::Unavailable("no leader is available for this write");
+pub(crate) const NO_LEADER: StreamFault = FaultReason::NoLeader.fault();
 
 /// A write in flight.
 pub(crate) struct Proposal {
@@ -32,7 +33,7 @@ pub(crate) struct Proposal {
     pub(crate) message: pb::Proposal,
     /// See [`encoded_bytes`].
     pub(crate) bytes: u64,
-    pub(crate) response: oneshot::Sender<Result<Reply, Fault>>,
+    pub(crate) response: oneshot::Sender<Result<Reply, StreamFault>>,
     pub(crate) deadline: Instant,
     pub(crate) spans: Spans,
     /// Its place in the queue.
@@ -94,7 +95,7 @@ impl RequestIds {
 /// Proposals that go into one log entry.
 pub(crate) struct Batch {
     pub(crate) message: pb::Batch,
-    pub(crate) responses: Vec<oneshot::Sender<Result<Reply, Fault>>>,
+    pub(crate) responses: Vec<oneshot::Sender<Result<Reply, StreamFault>>>,
     /// Size of all payloads.
     pub(crate) bytes: u64,
     /// Whether it is a single [large](is_large) write.
@@ -207,11 +208,11 @@ pub(crate) fn gather(
 }
 
 /// The error for each write of a batch that has failed. A full disk takes those that add no data once they come without the others.
-pub(crate) fn faults_of(batch: &pb::Batch, fault: Fault) -> impl Iterator<Item = Fault> {
-    let lacks_room = fault == Fault::StorageFull && batch_needs_room(batch);
+pub(crate) fn faults_of(batch: &pb::Batch, fault: StreamFault) -> impl Iterator<Item = StreamFault> {
+    let lacks_room = fault == StreamFault::StorageFull && batch_needs_room(batch);
     batch.proposals.iter().map(move |proposal| {
         if lacks_room && !needs_room(proposal) {
-            Fault::Unavailable("this write was batched with other writes for which the disk has no space; try again")
+            FaultReason::BatchLacksRoom.fault()
         } else {
             fault.clone()
         }
@@ -315,9 +316,12 @@ mod tests {
             proposals: proposals.into(),
             ..pb::Batch::default()
         };
-        let faults = Vec::from_iter(faults_of(&batch, Fault::StorageFull));
-        assert!(matches!(faults[..], [Fault::StorageFull, Fault::Unavailable(_)]));
+        let faults = Vec::from_iter(faults_of(&batch, StreamFault::StorageFull));
+        assert!(matches!(
+            faults[..],
+            [StreamFault::StorageFull, StreamFault::Unavailable(_)]
+        ));
         batch.proposals.remove(0);
-        assert!(faults_of(&batch, Fault::StorageFull).eq([Fault::StorageFull]));
+        assert!(faults_of(&batch, StreamFault::StorageFull).eq([StreamFault::StorageFull]));
     }
 }

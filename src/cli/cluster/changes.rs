@@ -269,16 +269,14 @@ fn removal_blockers(node: &Node) -> Option<String> {
     match &node.in_the_way {
         Some(reasons) if reasons.is_empty() => None,
         Some(reasons) => {
-            let stuck = reasons
-                .iter()
-                .filter(|reason| reason.contains("no other node can take"))
-                .count();
             let first = reasons.first().map(String::as_str).unwrap_or_default();
-            Some(match (stuck, reasons.len()) {
-                (0, 1) => format!("node {id}: {first}"),
-                (0, count) => format!("node {id}: {count} things still prevent its removal, such as: {first}"),
-                (stuck, _) => format!("node {id}: no other node can take {stuck} of its replicas; add a node"),
-            })
+            let blockers = match reasons.len() {
+                1 => first.to_owned(),
+                count => format!("{count} things still prevent its removal, such as: {first}"),
+            };
+            Some(format!(
+                "node {id}: {blockers}; if no other node can take its replicas, add a node"
+            ))
         }
         // It was removed concurrently.
         None if node.state == "removed" => None,

@@ -123,13 +123,7 @@ fn is_progressing(splits: &Splits) -> bool {
     match &splits.current {
         Some(_) if splits.waiting_for.is_some() => false,
         Some(current) => current.stage == "cleaning" || (current.stage == "copying" && splits.failure.is_none()),
-        None => {
-            splits.failure.is_none()
-                && splits
-                    .waiting_for
-                    .as_ref()
-                    .is_none_or(|cause| cause.ends_with("moving"))
-        }
+        None => splits.failure.is_none() && (splits.waiting_for.is_none() || splits.waits_for_moves),
     }
 }
 

@@ -67,9 +67,6 @@ struct CreateArgs {
     limits: limits::LimitFlags,
 }
 
-/// The title of the admin API's error for an unknown path.
-const NOT_SERVED: &str = "Nothing is served under this path";
-
 /// The Unix time `duration` from now, in seconds, limited to [`MAX_EXPIRY`].
 fn expiry_after(duration: Duration) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -87,10 +84,8 @@ impl TokensArgs {
             Operation::Revoke(args) => revoke::run(&client()?, args, self.json).await,
             Operation::Link(args) => link::run(&self.admin, args, self.json).await,
         };
-        outcome.map_err(|error| match &error {
-            ClientError::ErrorResponse { title, .. } if title == NOT_SERVED => {
-                error.and("the server has no tokens, as it runs without --auth on")
-            }
+        outcome.map_err(|error| match error.code() {
+            Some("unknown-path") => error.and("the server has no tokens, as it runs without --auth on"),
             _ => error,
         })
     }

@@ -1,6 +1,6 @@
 //! A request's login: its rights, its limits, and its end when it expires or is revoked.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
@@ -10,13 +10,11 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use weir_auth::{LimitReached, Limiter, LiveRead, Login, Range, Right, Use};
 use weir_budget::Client;
-use weir_protocol::{Clock, Fault};
+use weir_protocol::failure::ClientLimit;
+use weir_protocol::{Clock, StreamFault};
 
 use super::login::{Caller, Logins, Policies, seconds};
-use crate::response::bearer::Challenge;
 use crate::response::errors::limit_reached;
-use crate::response::problem::Problem;
-use crate::response::reason::Reason;
 
 /// The longest interval between checks of a live read's login. A change of the policy triggers a check as well.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
@@ -29,18 +27,8 @@ pub(crate) struct Session {
     limiter: Option<Arc<Limiter>>,
     /// The client's name for the limiter.
     client: String,
-    /// The first check that failed. A [`Fault`] cannot carry the reason.
-    denial: OnceLock<Denial>,
-    /// The first limit that has refused the request, for the same reason.
-    limit: OnceLock<Reason>,
     /// For a producer's write, how long the limits delay it. They do not refuse it after that.
     delay: Option<Duration>,
-}
-
-enum Denial {
-    /// The login ended during the request.
-    Ended,
-    Lacks(Right),
 }
 
 impl Session {
@@ -50,10 +38,13 @@ impl Session {
         clock: &Arc<dyn Clock>,
         caller: Caller,
         account: &Client,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, StreamFault> {
         let client = limited_as(&caller, account);
         let delay = match (&caller, &logins.limiter) {
-            (Caller::Producer(_), Some(limiter)) => Some(limiter.enqueue(&client).map_err(limit_reached)?),
+            (Caller::Producer(_), Some(limiter)) => {
+                let delay = limiter.enqueue(&client);
+                Some(delay.map_err(|reached| limit_reached(ClientLimit::Requests, reached))?)
+            }
             _ => None,
         };
         let is_counted = delay.is_some() || matches!(caller, Caller::Bulk(_));
@@ -68,8 +59,6 @@ impl Session {
             limiter: logins.limiter.clone(),
             client,
             delay,
-            denial: OnceLock::new(),
-            limit: OnceLock::new(),
         };
         if !is_counted {
             session.spend(Use::Request)?;
@@ -93,65 +82,53 @@ impl Session {
     }
 
     /// Checks whether the login holds and has `right` on the stream `name`.
-    pub(crate) fn require(&self, right: Right, name: &str) -> Result<(), Fault> {
+    pub(crate) fn require(&self, right: Right, name: &str) -> Result<(), StreamFault> {
         self.require_any(&[right], name)
     }
 
     /// Checks whether the login holds and has at least one of `rights` on the stream `name`.
-    pub(crate) fn require_any(&self, rights: &[Right], name: &str) -> Result<(), Fault> {
+    pub(crate) fn require_any(&self, rights: &[Right], name: &str) -> Result<(), StreamFault> {
         self.check()?;
         if rights.iter().any(|right| self.login.grants.allow(*right, name)) {
             return Ok(());
         }
         match rights.first() {
-            Some(right) => Err(self.deny(Denial::Lacks(*right))),
-            None => Err(Fault::LoginNeeded),
+            Some(right) => Err(self.lacks(*right)),
+            None => Err(StreamFault::LoginNeeded),
         }
     }
 
     /// Checks whether the login holds and has `right` on all streams at and below `path`.
-    pub(crate) fn require_below(&self, right: Right, path: &str) -> Result<(), Fault> {
+    pub(crate) fn require_below(&self, right: Right, path: &str) -> Result<(), StreamFault> {
         self.check()?;
         if self.login.grants.allow_below(right, path) {
             Ok(())
         } else {
-            Err(self.deny(Denial::Lacks(right)))
+            Err(self.lacks(right))
         }
     }
 
     /// Checks whether the login holds.
-    pub(crate) fn check(&self) -> Result<(), Fault> {
-        if self.has_ended() {
-            Err(self.deny(Denial::Ended))
-        } else {
-            Ok(())
+    pub(crate) fn check(&self) -> Result<(), StreamFault> {
+        match (self.has_ended(), self.login.is_known()) {
+            (false, _) => Ok(()),
+            (true, true) => Err(StreamFault::LoginEnded),
+            (true, false) => Err(StreamFault::LoginNeeded),
         }
     }
 
-    fn deny(&self, denial: Denial) -> Fault {
+    fn lacks(&self, right: Right) -> StreamFault {
         if !self.login.is_known() {
-            return Fault::LoginNeeded;
+            return StreamFault::LoginNeeded;
         }
-        match self.denial.get_or_init(|| denial) {
-            Denial::Ended => Fault::LoginNeeded,
-            Denial::Lacks(right) => Fault::Forbidden(right.word()),
+        StreamFault::Forbidden {
+            right: right.word(),
+            hint: self.login.hint().map(|hint| hint.to_string()),
         }
-    }
-
-    /// The full reason, if a check of this login has failed.
-    pub(crate) fn denial(&self) -> Option<Problem> {
-        Some(match self.denial.get()? {
-            Denial::Ended => Problem::challenge(Challenge::InvalidToken, &"the credentials expired or were revoked"),
-            Denial::Lacks(right) => {
-                let hint = self.login.hint().map(|hint| format!("; {hint}")).unwrap_or_default();
-                let reason = format!("the token lacks the permission to {} here{hint}", right.word());
-                Problem::challenge(Challenge::InsufficientScope, &reason)
-            }
-        })
     }
 
     /// The names on which the login has `right`, for lists.
-    pub(crate) fn ranges(&self, right: Right) -> Result<Vec<Range>, Fault> {
+    pub(crate) fn ranges(&self, right: Right) -> Result<Vec<Range>, StreamFault> {
         self.check()?;
         let ranges = self.login.grants.ranges(right);
         if ranges.is_empty() {
@@ -162,39 +139,28 @@ impl Session {
     }
 
     /// Counts what the client does, and refuses it beyond a limit.
-    pub(crate) fn spend(&self, what: Use) -> Result<(), Fault> {
+    pub(crate) fn spend(&self, what: Use) -> Result<(), StreamFault> {
         let Some(limiter) = &self.limiter else { return Ok(()) };
-        let reason = match what {
-            Use::Request => Reason::Requests,
-            Use::Bytes(_) => Reason::Bytes,
-            Use::Create => Reason::Creates,
+        let limit = match what {
+            Use::Request => ClientLimit::Requests,
+            Use::Bytes(_) => ClientLimit::Bytes,
+            Use::Create => ClientLimit::Creates,
         };
         limiter
             .spend(&self.client, what)
-            .map_err(|limit| self.refuse(reason, limit))
+            .map_err(|reached| limit_reached(limit, reached))
     }
 
     /// Counts a chunk of the body, after `counted` bytes. Only the first one can be refused, and not that of a producer.
     pub(crate) fn count_body(&self, counted: u64, bytes: u64) -> Result<(), LimitReached> {
         match &self.limiter {
             Some(limiter) if counted == 0 && self.delay.is_none() => {
-                let spent = limiter.spend(&self.client, Use::Bytes(bytes));
-                spent.inspect_err(|limit| drop(self.refuse(Reason::Bytes, *limit)))?;
+                limiter.spend(&self.client, Use::Bytes(bytes))?;
             }
             Some(limiter) => limiter.charge_more(&self.client, counted, bytes),
             None => {}
         }
         Ok(())
-    }
-
-    fn refuse(&self, reason: Reason, limit: LimitReached) -> Fault {
-        self.limit.get_or_init(|| reason);
-        limit_reached(limit)
-    }
-
-    /// The limit that has refused the request, if any.
-    pub(crate) fn limit(&self) -> Option<Reason> {
-        self.limit.get().copied()
     }
 
     /// Counts bytes that a live read sends in any case.
@@ -211,22 +177,22 @@ impl Session {
     }
 
     /// Refuses a client that is beyond its byte limit.
-    pub(crate) fn check_bytes(&self) -> Result<(), Fault> {
+    pub(crate) fn check_bytes(&self) -> Result<(), StreamFault> {
         let wait = self.read_delay();
         // The limits delay a producer's write instead.
         if wait.is_zero() || self.delay.is_some() {
             return Ok(());
         }
-        Err(self.refuse(Reason::Bytes, LimitReached::lasting(wait)))
+        Err(limit_reached(ClientLimit::Bytes, LimitReached::lasting(wait)))
     }
 
     /// Counts a live read for as long as the result exists.
-    pub(crate) fn begin_live_read(&self) -> Result<Option<LiveRead>, Fault> {
+    pub(crate) fn begin_live_read(&self) -> Result<Option<LiveRead>, StreamFault> {
         match &self.limiter {
             Some(limiter) => limiter
                 .begin_live_read(&self.client)
                 .map(Some)
-                .map_err(|limit| self.refuse(Reason::LiveReads, limit)),
+                .map_err(|reached| limit_reached(ClientLimit::LiveReads, reached)),
             None => Ok(None),
         }
     }

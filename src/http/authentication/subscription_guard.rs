@@ -9,11 +9,11 @@ use async_trait::async_trait;
 use serde_json::Value;
 use weir_auth::{Principal, Range, Right};
 use weir_budget::{Client, Held};
-use weir_protocol::{Fault, ListRequest, StreamName, Timestamp};
+use weir_protocol::{ListRequest, StreamFault, StreamName, Timestamp};
 use weir_subscription::api::SubscriptionApi;
 use weir_subscription::{
-    Acknowledgement, Answer, Claimed, Config, Created, ListOptions, Owner, Page, Pending, Reach, Refusal,
-    StreamPositions, Subscription, Update,
+    Acknowledgement, Answer, Claimed, Config, Created, ListOptions, Owner, Page, Pending, Reach, StreamPositions,
+    Subscription, SubscriptionFailure, Update,
 };
 
 use super::guard::within;
@@ -29,11 +29,11 @@ pub(crate) struct SubscriptionGuard {
 }
 
 impl SubscriptionGuard {
-    fn require(&self, id: &str) -> Result<(), Fault> {
+    fn require(&self, id: &str) -> Result<(), StreamFault> {
         self.session.require(Right::Subscribe, id)
     }
 
-    fn require_reach(&self, id: &str, config: &Config) -> Result<(), Fault> {
+    fn require_reach(&self, id: &str, config: &Config) -> Result<(), StreamFault> {
         for reach in config.reach() {
             match reach {
                 Reach::Itself => self.require(id)?,
@@ -46,14 +46,14 @@ impl SubscriptionGuard {
     }
 
     /// Workers learn names and tails of linked streams.
-    fn require_streams(&self, streams: &[String]) -> Result<(), Fault> {
+    fn require_streams(&self, streams: &[String]) -> Result<(), StreamFault> {
         streams
             .iter()
             .try_for_each(|stream| self.session.require(Right::Read, stream))
     }
 
     /// Checks all streams that were linked by name, also those that the description has left out.
-    async fn require_links(&self, client: &Client, described: Held<Subscription>) -> Result<(), Refusal> {
+    async fn require_links(&self, client: &Client, described: Held<Subscription>) -> Result<(), SubscriptionFailure> {
         let require_page = |page: Held<Subscription>| {
             let explicit_links = page.value.links.into_iter().filter(|(_, link)| link.explicit);
             self.require_streams(&Vec::from_iter(explicit_links.map(|(stream, _)| stream)))
@@ -99,29 +99,39 @@ impl SubscriptionApi for SubscriptionGuard {
         id: &str,
         config: Config,
         base_url: &str,
-    ) -> Result<Held<Created>, Refusal> {
+    ) -> Result<Held<Created>, SubscriptionFailure> {
         self.require_reach(id, &config)?;
         let owner = owner(&self.session.login().principal);
         self.subscriptions.create(client, owner, id, config, base_url).await
     }
 
-    async fn get(&self, client: &Client, id: &str) -> Result<Held<Subscription>, Refusal> {
+    async fn get(&self, client: &Client, id: &str) -> Result<Held<Subscription>, SubscriptionFailure> {
         self.require(id)?;
         self.subscriptions.get(client, id).await
     }
 
-    async fn pending(&self, client: &Client, id: &str) -> Result<Option<Pending>, Refusal> {
+    async fn pending(&self, client: &Client, id: &str) -> Result<Option<Pending>, SubscriptionFailure> {
         self.require(id)?;
         self.subscriptions.pending(client, id).await
     }
 
-    async fn page_of_links(&self, client: &Client, id: &str, after: &str) -> Result<Held<Subscription>, Refusal> {
+    async fn page_of_links(
+        &self,
+        client: &Client,
+        id: &str,
+        after: &str,
+    ) -> Result<Held<Subscription>, SubscriptionFailure> {
         self.require(id)?;
         self.subscriptions.page_of_links(client, id, after).await
     }
 
     /// Redirecting wakes takes the same rights as creating the subscription.
-    async fn update(&self, client: &Client, id: &str, update: Update) -> Result<Held<Subscription>, Refusal> {
+    async fn update(
+        &self,
+        client: &Client,
+        id: &str,
+        update: Update,
+    ) -> Result<Held<Subscription>, SubscriptionFailure> {
         let current = self.get(client, id).await?;
         self.require_reach(id, &current.config)?;
         self.require_links(client, current).await?;
@@ -129,18 +139,18 @@ impl SubscriptionApi for SubscriptionGuard {
         self.subscriptions.update(client, id, Update { login, ..update }).await
     }
 
-    async fn delete(&self, client: &Client, id: &str) -> Result<(), Refusal> {
+    async fn delete(&self, client: &Client, id: &str) -> Result<(), SubscriptionFailure> {
         self.require(id)?;
         self.subscriptions.delete(client, id).await
     }
 
-    async fn link(&self, client: &Client, id: &str, named: StreamPositions) -> Result<(), Refusal> {
+    async fn link(&self, client: &Client, id: &str, named: StreamPositions) -> Result<(), SubscriptionFailure> {
         self.require(id)?;
         self.require_streams(&named.streams)?;
         self.subscriptions.link(client, id, named).await
     }
 
-    async fn unlink(&self, client: &Client, id: &str, stream: &StreamName) -> Result<(), Refusal> {
+    async fn unlink(&self, client: &Client, id: &str, stream: &StreamName) -> Result<(), SubscriptionFailure> {
         self.require(id)?;
         self.subscriptions.unlink(client, id, stream).await
     }
@@ -152,7 +162,7 @@ impl SubscriptionApi for SubscriptionGuard {
         _: Option<u64>,
         id: &str,
         worker: String,
-    ) -> Result<Held<Claimed>, Refusal> {
+    ) -> Result<Held<Claimed>, SubscriptionFailure> {
         self.require(id)?;
         let login = self.session.login();
         self.subscriptions
@@ -160,7 +170,7 @@ impl SubscriptionApi for SubscriptionGuard {
             .await
     }
 
-    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
+    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, SubscriptionFailure> {
         self.subscriptions.authenticate(id, token).await
     }
 
@@ -172,14 +182,20 @@ impl SubscriptionApi for SubscriptionGuard {
         token: &str,
         report: Acknowledgement,
         is_callback: bool,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, SubscriptionFailure> {
         self.subscriptions
             .acknowledge(client, id, token, report, is_callback)
             .await
     }
 
     /// The wake's token is the login.
-    async fn release(&self, client: &Client, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
+    async fn release(
+        &self,
+        client: &Client,
+        id: &str,
+        token: &str,
+        report: Acknowledgement,
+    ) -> Result<(), SubscriptionFailure> {
         self.subscriptions.release(client, id, token, report).await
     }
 
@@ -190,7 +206,7 @@ impl SubscriptionApi for SubscriptionGuard {
         after: Option<&str>,
         limit: usize,
         options: &ListOptions,
-    ) -> Result<Held<Page>, Refusal> {
+    ) -> Result<Held<Page>, SubscriptionFailure> {
         let ranges = self.session.ranges(Right::Subscribe)?;
         let request = ListRequest {
             prefix: prefix.to_owned(),
@@ -237,13 +253,13 @@ impl SubscriptionApi for SubscriptionGuard {
         self.subscriptions.time_of_day(id, steady_ms)
     }
 
-    async fn answers(&self, client: &Client, id: &str) -> Result<Vec<Answer>, Refusal> {
+    async fn answers(&self, client: &Client, id: &str) -> Result<Vec<Answer>, SubscriptionFailure> {
         self.get(client, id).await?;
         self.subscriptions.answers(client, id).await
     }
 
     /// The keys are public.
-    async fn keys(&self, client: &Client) -> Result<Vec<Value>, Refusal> {
+    async fn keys(&self, client: &Client) -> Result<Vec<Value>, SubscriptionFailure> {
         self.subscriptions.keys(client).await
     }
 }

@@ -10,7 +10,8 @@ use http::request::Parts;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use weir_auth::{Login, Principal};
-use weir_protocol::Fault;
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Fault, StreamFault};
 
 use super::login::has_simple_token;
 
@@ -68,6 +69,12 @@ impl TokenLease {
     /// # Errors
     /// When no renewal comes in time.
     pub async fn covers(&self, login: &Login) -> Result<(), Fault> {
+        Ok(self.check(login).await?)
+    }
+
+    /// As [`Self::covers`], for Weir's own crates.
+    #[doc(hidden)]
+    pub async fn check(&self, login: &Login) -> Result<(), StreamFault> {
         if !matches!(login.principal, Principal::Token(..)) || self.holds() {
             return Ok(());
         }
@@ -79,14 +86,18 @@ impl TokenLease {
     /// # Errors
     /// If this node may have missed the creation of the request's token, so that the client should retry.
     pub async fn confirm_failed_login(&self, request: &Parts, logs_in: impl FnOnce() -> bool) -> Result<(), Fault> {
+        Ok(self.check_failed_login(request, logs_in).await?)
+    }
+
+    /// As [`Self::confirm_failed_login`], for Weir's own crates.
+    #[doc(hidden)]
+    pub async fn check_failed_login(&self, request: &Parts, logs_in: impl FnOnce() -> bool) -> Result<(), StreamFault> {
         if self.holds() || !has_simple_token(request) {
             return Ok(());
         }
         self.renewed().await?;
         if logs_in() {
-            return Err(Fault::Unavailable(
-                "this node learned of the token only during the request; send the request again",
-            ));
+            return Err(FaultReason::TokenIsNew.fault());
         }
         Ok(())
     }
@@ -95,15 +106,13 @@ impl TokenLease {
         self.0.borrow().holds()
     }
 
-    pub(crate) async fn renewed(&self) -> Result<(), Fault> {
+    pub(crate) async fn renewed(&self) -> Result<(), StreamFault> {
         let mut states = self.0.subscribe();
         let decided = states.wait_for(|state| state.holds() || !state.expects_renewal);
         // Boxed, so that the rare wait does not enlarge the future of every request.
         let renewed = Box::pin(timeout(RENEWAL_TIMEOUT, decided)).await;
-        let reason = "this node cannot tell whether the token is valid, because it is not in sync with a majority of \
-             the cluster; retry, or use another node";
         if !matches!(renewed, Ok(Ok(state)) if state.holds()) {
-            return Err(Fault::Unavailable(reason));
+            return Err(FaultReason::TokensAreStale.fault());
         }
         Ok(())
     }

@@ -4,8 +4,8 @@ use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::Value;
-use weir_protocol::Fault;
-use weir_subscription::{Code, Refusal, Root, refused};
+use weir_protocol::StreamFault;
+use weir_subscription::{Code, Refusal, Root, SubscriptionFailure, refused};
 
 use super::bearer::Challenge;
 use super::problem::{Problem, RETRY_AFTER_SECONDS};
@@ -75,9 +75,21 @@ impl From<Problem> for ControlError {
     }
 }
 
-impl From<Fault> for ControlError {
-    fn from(fault: Fault) -> Self {
+impl From<StreamFault> for ControlError {
+    fn from(fault: StreamFault) -> Self {
         Problem::from(fault).into()
+    }
+}
+
+impl From<SubscriptionFailure> for ControlError {
+    fn from(failure: SubscriptionFailure) -> Self {
+        match failure {
+            // These need their challenge.
+            SubscriptionFailure::Fault(fault @ (StreamFault::LoginEnded | StreamFault::Forbidden { .. })) => {
+                fault.into()
+            }
+            other => Refusal::from(other).into(),
+        }
     }
 }
 

@@ -2,12 +2,13 @@
 
 use weir_auth::LimitReached;
 use weir_budget::OverBudget;
+use weir_protocol::failure::ClientLimit;
 use weir_protocol::json::JsonError;
 use weir_protocol::name::NameError;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{
-    AppendError, CreateError, DeleteError, Fault, Feature, HeadError, ListError, Offset, ReadError, TrimError, Unmet,
-    WriteError, headers,
+    AppendFailure, CreateFailure, DeleteFailure, Feature, HeadFailure, Offset, ReadFailure, StreamFault, TrimFailure,
+    Unmet, WriteError, headers,
 };
 
 use super::bearer::Challenge;
@@ -32,9 +33,10 @@ fn trimmed(earliest: Offset) -> Problem {
         .with_text(headers::STREAM_EARLIEST_OFFSET, &earliest)
 }
 
-pub(crate) fn limit_reached(limit: LimitReached) -> Fault {
-    Fault::LimitReached {
-        retry_after_seconds: limit.retry_after_seconds,
+pub(crate) fn limit_reached(limit: ClientLimit, reached: LimitReached) -> StreamFault {
+    StreamFault::LimitReached {
+        limit,
+        retry_after_seconds: reached.retry_after_seconds,
     }
 }
 
@@ -62,7 +64,7 @@ impl From<BodyError> for Problem {
             BodyError::Incomplete => Self::of(Code::BodyIncomplete, &error),
             BodyError::ShuttingDown => Self::of(Code::Unavailable, &error).retry_later(),
             BodyError::OverBudget => Self::of(Code::Overloaded, &error).because(Reason::Bodies).retry_later(),
-            BodyError::LimitReached(limit) => limit_reached(limit).into(),
+            BodyError::LimitReached(reached) => limit_reached(ClientLimit::Bytes, reached).into(),
         }
     }
 }
@@ -85,31 +87,31 @@ impl From<OverBudget> for Problem {
     }
 }
 
-impl From<Fault> for Problem {
-    fn from(fault: Fault) -> Self {
+impl From<StreamFault> for Problem {
+    fn from(fault: StreamFault) -> Self {
         match fault {
-            Fault::Unavailable(cause) if FaultReason::DiskLimit.caused(&fault) => {
-                Self::new(Code::Overloaded, cause).because(Reason::Queue).retry_later()
-            }
-            Fault::Unavailable(cause) => Self::new(Code::Unavailable, cause).retry_later(),
-            Fault::Overloaded => Self::new(Code::Overloaded, "nothing was changed; retry in a moment")
+            StreamFault::Unavailable(reason @ FaultReason::DiskLimit) => Self::new(Code::Overloaded, reason.text())
                 .because(Reason::Queue)
                 .retry_later(),
-            Fault::OutcomeUnknown => Self::new(
+            StreamFault::Unavailable(reason) => Self::new(Code::Unavailable, reason.text()).retry_later(),
+            StreamFault::Overloaded => Self::new(Code::Overloaded, "nothing was changed; retry in a moment")
+                .because(Reason::Queue)
+                .retry_later(),
+            StreamFault::OutcomeUnknown => Self::new(
                 Code::OutcomeUnknown,
                 "retry with the same producer headers, so that the write is applied at most once",
             )
             .retry_later(),
-            Fault::TooLarge => Self::new(
+            StreamFault::TooLarge => Self::new(
                 Code::BodyTooLarge,
                 "the write is too large to replicate: split it into several appends",
             ),
-            Fault::StorageFull => Self::new(
+            StreamFault::StorageFull => Self::new(
                 Code::StorageFull,
                 "nothing was changed; retry when the server has free disk space",
             ),
             // Official clients retry a 507 or 429 for ever, and producers take a 403 for a newer epoch.
-            Fault::QuotaExceeded { prefix, limit, unit } => Self::new(
+            StreamFault::QuotaExceeded { prefix, limit, unit } => Self::new(
                 Code::QuotaExceeded,
                 format!(
                     "'{prefix}' may have at most {limit} {unit}; nothing was changed. Delete or trim streams, or \
@@ -117,19 +119,24 @@ impl From<Fault> for Problem {
                 ),
             )
             .because(Reason::Quota),
-            Fault::Unsupported(reason) if FaultReason::TooManyStreams.caused(&fault) => {
-                Self::new(Code::TooManyStreams, reason)
+            StreamFault::TooManyStreams => Self::of(Code::TooManyStreams, &fault),
+            StreamFault::Unsupported(lack) => Self::new(Code::UnsupportedFeature, lack.text()),
+            StreamFault::LoginNeeded => {
+                Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer TOKEN")
             }
-            Fault::Unsupported(reason) => Self::new(Code::UnsupportedFeature, reason),
-            Fault::LoginNeeded => Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer TOKEN"),
-            Fault::Forbidden(right) => Self::new(
-                Code::Forbidden,
-                format!("the token lacks the permission to {right} here"),
-            ),
-            Fault::LimitReached { retry_after_seconds } => Self::new(Code::LimitReached, "nothing was changed")
-                .because(Reason::Requests)
+            StreamFault::LoginEnded => Self::challenge(Challenge::InvalidToken, &fault),
+            StreamFault::Forbidden { right, hint } => {
+                let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
+                let reason = format!("the token lacks the permission to {right} here{hint}");
+                Self::challenge(Challenge::InsufficientScope, &reason)
+            }
+            StreamFault::LimitReached {
+                limit,
+                retry_after_seconds,
+            } => Self::new(Code::LimitReached, "nothing was changed")
+                .because(limit.into())
                 .with_text("retry-after", &retry_after_seconds),
-            Fault::Damaged { cause, from, resume } => {
+            StreamFault::Damaged { cause, from, resume } => {
                 tracing::debug!(target: LOG_TARGET, %cause, "a read found no intact copy");
                 let from = from.map(|from| format!(" from offset {from}")).unwrap_or_default();
                 let resume = resume.map(|at| format!("; the next intact message is at offset {at}"));
@@ -139,7 +146,7 @@ impl From<Fault> for Problem {
                     format!("no reachable replica has an intact copy of the data{from}{resume}"),
                 )
             }
-            Fault::Storage(cause) => {
+            StreamFault::Storage(cause) => {
                 tracing::error!(target: LOG_TARGET, %cause, "the storage failed");
                 Self::new(Code::Internal, "the storage failed; see the server's log")
             }
@@ -148,69 +155,68 @@ impl From<Fault> for Problem {
 }
 
 /// Data that a fork inherited from another group. The layer below resolves it; if it did not, a retry may succeed.
-const UNROUTED: Fault =
-    Fault::Unavailable("the fork's inherited data could not be fetched from another group; retry in a moment");
+const UNROUTED: StreamFault = FaultReason::Unrouted.fault();
 
-impl From<CreateError> for Problem {
-    fn from(error: CreateError) -> Self {
+impl From<CreateFailure> for Problem {
+    fn from(error: CreateFailure) -> Self {
         let source = |code, detail: &'static str| Self::new(code, detail).of_subject(Subject::Source);
         match error {
-            CreateError::ConfigMismatch(what) => stream(Code::StreamExists, format!("has a different {what}")),
-            CreateError::NameHeld => stream(Code::NameHeld, "can be created again once its forks are deleted"),
-            CreateError::SourceNotFound => source(Code::ForkSourceNotFound, NOT_FOUND_DETAIL),
-            CreateError::SourceGone => source(Code::ForkSourceGone, GONE_DETAIL),
-            CreateError::SourceTypeMismatch(actual) => {
+            CreateFailure::ConfigMismatch(what) => stream(Code::StreamExists, format!("has a different {what}")),
+            CreateFailure::NameHeld => stream(Code::NameHeld, "can be created again once its forks are deleted"),
+            CreateFailure::SourceNotFound => source(Code::ForkSourceNotFound, NOT_FOUND_DETAIL),
+            CreateFailure::SourceGone => source(Code::ForkSourceGone, GONE_DETAIL),
+            CreateFailure::SourceTypeMismatch(actual) => {
                 Self::new(Code::ForkContentTypeMismatch, format!("has '{actual}'")).of_subject(Subject::Source)
             }
-            CreateError::ForkOffsetBeyondTail => source(Code::ForkOffsetBeyondTail, "ends before Stream-Fork-Offset"),
-            CreateError::ForkOffsetTrimmed(earliest) => trimmed(earliest).of_subject(Subject::Source),
-            CreateError::ForkOffsetInvalid => source(
+            CreateFailure::ForkOffsetBeyondTail => source(Code::ForkOffsetBeyondTail, "ends before Stream-Fork-Offset"),
+            CreateFailure::ForkOffsetTrimmed(earliest) => trimmed(earliest).of_subject(Subject::Source),
+            CreateFailure::ForkOffsetInvalid => source(
                 Code::ForkOffsetInvalid,
                 "has no message that begins at Stream-Fork-Offset",
             ),
-            CreateError::ForkSubOffsetOvershoot => source(
+            CreateFailure::ForkSubOffsetOvershoot => source(
                 Code::ForkSubOffsetOvershoot,
                 "has less data after Stream-Fork-Offset than Stream-Fork-Sub-Offset asks for",
             ),
-            CreateError::ForkTooDeep => source(Code::ForkTooDeep, "is at the maximum fork depth"),
-            CreateError::TooLong => stream(Code::StreamFull, FULL_DETAIL),
-            CreateError::Elsewhere => UNROUTED.into(),
-            CreateError::Fault(fault) => fault.into(),
+            CreateFailure::ForkTooDeep => source(Code::ForkTooDeep, "is at the maximum fork depth"),
+            CreateFailure::TooLong => stream(Code::StreamFull, FULL_DETAIL),
+            CreateFailure::Elsewhere => UNROUTED.into(),
+            CreateFailure::Fault(fault) => fault.into(),
         }
     }
 }
 
-impl From<AppendError> for Problem {
-    fn from(error: AppendError) -> Self {
+impl From<AppendFailure> for Problem {
+    fn from(error: AppendFailure) -> Self {
         match error {
-            AppendError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
-            AppendError::Gone => stream(Code::StreamGone, GONE_DETAIL),
-            AppendError::Closed { next_offset } => stream(Code::StreamClosed, format!("ends at {next_offset}"))
+            AppendFailure::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            AppendFailure::Gone => stream(Code::StreamGone, GONE_DETAIL),
+            AppendFailure::Closed { next_offset } => stream(Code::StreamClosed, format!("ends at {next_offset}"))
                 .with_text(headers::STREAM_CLOSED, &"true")
                 .with_text(headers::STREAM_NEXT_OFFSET, &next_offset),
-            AppendError::ContentTypeMismatch(actual) => stream(Code::ContentTypeMismatch, format!("has '{actual}'")),
+            AppendFailure::ContentTypeMismatch(actual) => stream(Code::ContentTypeMismatch, format!("has '{actual}'")),
             // The official clients' test suite distinguishes this conflict from others by the word "sequence".
-            AppendError::StreamSeqRegression => stream(
+            AppendFailure::StreamSeqRegression => stream(
                 Code::StreamSeqRegression,
                 "has an append with this sequence value or a greater one",
             ),
-            AppendError::EpochFenced { current_epoch } => stream(
+            AppendFailure::EpochFenced { current_epoch } => stream(
                 Code::ProducerFenced,
                 format!("has Producer-Epoch {current_epoch} for this producer"),
             )
             .with_text(headers::PRODUCER_EPOCH, &current_epoch),
-            AppendError::SequenceGap { expected, received } => stream(
+            AppendFailure::SequenceGap { expected, received } => stream(
                 Code::ProducerGap,
                 format!("expects Producer-Seq {expected} next, not {received}"),
             )
             .with_text(headers::PRODUCER_EXPECTED_SEQ, &expected)
             .with_text(headers::PRODUCER_RECEIVED_SEQ, &received),
-            AppendError::EpochMustStartAtZero => stream(
+            AppendFailure::EpochMustStartAtZero => stream(
                 Code::ProducerEpochStart,
                 "has no append from this producer in this epoch yet, so send Producer-Seq: 0",
             ),
-            AppendError::TooLong => stream(Code::StreamFull, FULL_DETAIL),
-            AppendError::Fault(fault) => fault.into(),
+            AppendFailure::TooLong => stream(Code::StreamFull, FULL_DETAIL),
+            AppendFailure::Fault(fault) => fault.into(),
         }
     }
 }
@@ -241,59 +247,51 @@ impl From<Unmet> for Problem {
     }
 }
 
-impl From<DeleteError> for Problem {
-    fn from(error: DeleteError) -> Self {
+impl From<DeleteFailure> for Problem {
+    fn from(error: DeleteFailure) -> Self {
         match error {
-            DeleteError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
-            DeleteError::Gone => stream(Code::StreamGone, GONE_DETAIL),
-            DeleteError::Fault(fault) => fault.into(),
+            DeleteFailure::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            DeleteFailure::Gone => stream(Code::StreamGone, GONE_DETAIL),
+            DeleteFailure::Fault(fault) => fault.into(),
         }
     }
 }
 
-impl From<TrimError> for Problem {
-    fn from(error: TrimError) -> Self {
+impl From<TrimFailure> for Problem {
+    fn from(error: TrimFailure) -> Self {
         Self::from(match error {
-            TrimError::NotFound => ReadError::NotFound,
-            TrimError::Gone => ReadError::Gone,
-            TrimError::OffsetBeyondTail => ReadError::OffsetBeyondTail,
-            TrimError::OffsetInvalid => ReadError::OffsetInvalid,
-            TrimError::Fault(fault) => fault.into(),
+            TrimFailure::NotFound => ReadFailure::NotFound,
+            TrimFailure::Gone => ReadFailure::Gone,
+            TrimFailure::OffsetBeyondTail => ReadFailure::OffsetBeyondTail,
+            TrimFailure::OffsetInvalid => ReadFailure::OffsetInvalid,
+            TrimFailure::Fault(fault) => fault.into(),
         })
     }
 }
 
-impl From<HeadError> for Problem {
-    fn from(error: HeadError) -> Self {
+impl From<HeadFailure> for Problem {
+    fn from(error: HeadFailure) -> Self {
         match error {
-            HeadError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
-            HeadError::Gone => stream(Code::StreamGone, GONE_DETAIL),
-            HeadError::Fault(fault) => fault.into(),
+            HeadFailure::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            HeadFailure::Gone => stream(Code::StreamGone, GONE_DETAIL),
+            HeadFailure::Fault(fault) => fault.into(),
         }
     }
 }
 
-impl From<ReadError> for Problem {
-    fn from(error: ReadError) -> Self {
+impl From<ReadFailure> for Problem {
+    fn from(error: ReadFailure) -> Self {
         match error {
-            ReadError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
-            ReadError::Gone => stream(Code::StreamGone, GONE_DETAIL),
-            ReadError::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before the requested offset"),
-            ReadError::OffsetInvalid => stream(
+            ReadFailure::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            ReadFailure::Gone => stream(Code::StreamGone, GONE_DETAIL),
+            ReadFailure::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before the requested offset"),
+            ReadFailure::OffsetInvalid => stream(
                 Code::InvalidOffset,
                 "has no message that begins at the requested offset",
             ),
-            ReadError::OffsetTrimmed(earliest) => trimmed(earliest),
-            ReadError::Elsewhere => UNROUTED.into(),
-            ReadError::Fault(fault) => fault.into(),
-        }
-    }
-}
-
-impl From<ListError> for Problem {
-    fn from(error: ListError) -> Self {
-        match error {
-            ListError::Fault(fault) => fault.into(),
+            ReadFailure::OffsetTrimmed(earliest) => trimmed(earliest),
+            ReadFailure::Elsewhere => UNROUTED.into(),
+            ReadFailure::Fault(fault) => fault.into(),
         }
     }
 }

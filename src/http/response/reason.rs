@@ -1,5 +1,7 @@
 //! Why a request is refused, for the metrics and the cluster's status.
 
+use weir_protocol::failure::ClientLimit;
+
 /// Why a request is refused. It is an extension of the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reason {
@@ -28,6 +30,17 @@ impl Reason {
             Self::Queue => "queue",
             Self::Memory => "memory",
             Self::Connections => "max_connections",
+        }
+    }
+}
+
+impl From<ClientLimit> for Reason {
+    fn from(limit: ClientLimit) -> Self {
+        match limit {
+            ClientLimit::Requests => Self::Requests,
+            ClientLimit::Bytes => Self::Bytes,
+            ClientLimit::Creates => Self::Creates,
+            ClientLimit::LiveReads => Self::LiveReads,
         }
     }
 }

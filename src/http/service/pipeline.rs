@@ -12,7 +12,7 @@ use http::request::Parts;
 use http::{HeaderMap, Request, StatusCode, Version};
 use weir_auth::Login;
 use weir_budget::{Client, OverBudget};
-use weir_protocol::{Fault, headers};
+use weir_protocol::{StreamFault, headers};
 
 use super::dispatch::dispatch;
 use super::front_end::FrontEnd;
@@ -170,7 +170,7 @@ impl FrontEnd {
     ) -> Result<(), Box<Response>> {
         let Call { route, parts, body, .. } = call;
         let route = &*route;
-        let refuse = |fault: Fault| Box::new(route.refuse(fault.into()));
+        let refuse = |fault: StreamFault| Box::new(route.refuse(fault.into()));
         let open = |caller| Session::open(logins, &self.common.clock, caller, &app.client).map_err(refuse);
         let session = match caller {
             Ok(caller) => open(caller)?,
@@ -196,22 +196,21 @@ impl FrontEnd {
             }
         }
         if let Some(lease) = self.common.token_lease.get() {
-            lease.covers(session.login()).await.map_err(refuse)?;
+            lease.check(session.login()).await.map_err(refuse)?;
         }
         app.restrict_to(session);
         Ok(())
     }
 
-    async fn confirm_failed_login(&self, logins: &Logins, request: &Parts) -> Result<(), Fault> {
+    async fn confirm_failed_login(&self, logins: &Logins, request: &Parts) -> Result<(), StreamFault> {
         let Some(lease) = self.common.token_lease.get() else {
             return Ok(());
         };
         let logs_in = || login::authenticate(&logins.policies, &*self.common.clock, request).is_ok();
-        lease.confirm_failed_login(request, logs_in).await
+        lease.check_failed_login(request, logs_in).await
     }
 
     async fn handle_in_session(&self, app: &App, call: &mut Call) -> Response {
-        let is_producer = is_producer(&call.route, &call.parts.headers);
         let mut response = dispatch(self, app, call).await;
         let Some(session) = app.session() else { return response };
         // A long-poll may have waited across a revocation.
@@ -220,15 +219,6 @@ impl FrontEnd {
             && let Err(fault) = app.confirm_login().await
         {
             response = call.route.refuse(fault.into());
-        }
-        if matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
-            && let Some(problem) = session.denial()
-        {
-            let problem = if is_producer { problem.for_producer() } else { problem };
-            response = call.route.refuse(problem);
-        }
-        if let Some((reason, limit)) = response.extensions_mut().get_mut().zip(session.limit()) {
-            *reason = limit;
         }
         session.make_private(&mut response);
         response

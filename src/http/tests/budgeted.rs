@@ -10,9 +10,9 @@ use weir_protocol::import::{Imported, Part};
 use weir_protocol::service::WriteOptions;
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError, Incarnation,
-    ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, StreamMetadata,
-    StreamName, Streams, TailWatch, TrimError, WriteResult,
+    Append, Consistency, Create, CreateFailure, Created, DeleteFailure, Described, HeadFailure, Incarnation,
+    ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom, StreamFault, StreamMetadata,
+    StreamName, Streams, TailWatch, TrimFailure, WriteResult,
 };
 
 use crate::fake::Fake;
@@ -39,7 +39,7 @@ impl StreamApi for Budgeted {
         name: &StreamName,
         create: Create,
         options: WriteOptions,
-    ) -> WriteResult<Created, CreateError> {
+    ) -> WriteResult<Created, CreateFailure> {
         self.adapted.create(client, name, create, options).await
     }
 
@@ -58,7 +58,7 @@ impl StreamApi for Budgeted {
         client: &Client,
         name: &StreamName,
         precondition: Precondition,
-    ) -> WriteResult<(), DeleteError> {
+    ) -> WriteResult<(), DeleteFailure> {
         self.adapted.delete(client, name, precondition).await
     }
 
@@ -68,15 +68,15 @@ impl StreamApi for Budgeted {
         name: &StreamName,
         before: ReadFrom,
         precondition: Precondition,
-    ) -> WriteResult<Offset, TrimError> {
+    ) -> WriteResult<Offset, TrimFailure> {
         self.adapted.trim(client, name, before, precondition).await
     }
 
-    async fn import(&self, client: &Client, name: &StreamName, part: Part) -> WriteResult<Imported, CreateError> {
+    async fn import(&self, client: &Client, name: &StreamName, part: Part) -> WriteResult<Imported, CreateFailure> {
         self.adapted.import(client, name, part).await
     }
 
-    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateError> {
+    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateFailure> {
         self.adapted.cancel_import(client, name, id).await
     }
 
@@ -85,11 +85,11 @@ impl StreamApi for Budgeted {
         client: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadError> {
+    ) -> Result<Described<StreamMetadata>, HeadFailure> {
         self.adapted.head(client, name, consistency).await
     }
 
-    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
+    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
         let result = self.adapted.read(client, name, read).await?;
         Ok(self.fake.load(client, result, read.max_bytes).await)
     }
@@ -110,15 +110,15 @@ impl StreamApi for Budgeted {
         request: ListRequest,
         filter: &ListFilter,
         consistency: Consistency,
-    ) -> Result<Held<ListPage>, ListError> {
+    ) -> Result<Held<ListPage>, StreamFault> {
         self.adapted.list(client, request, filter, consistency).await
     }
 
-    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, Fault> {
+    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, StreamFault> {
         self.adapted.usage(client, path).await
     }
 
-    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadFailure> {
         self.adapted.watch(name).await
     }
 

@@ -13,9 +13,9 @@ use crate::import::{Imported, Part};
 use crate::service::WriteOptions;
 use crate::usage::PrefixUsage;
 use crate::{
-    Append, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError, Incarnation,
-    ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, StreamMetadata,
-    StreamName, TailWatch, TrimError, WriteResult,
+    Append, Consistency, Create, CreateFailure, Created, DeleteFailure, Described, HeadFailure, Incarnation,
+    ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom, StreamFault, StreamMetadata,
+    StreamName, TailWatch, TrimFailure, WriteError, WriteResult,
 };
 
 pub(super) struct Adapter<S: ?Sized>(pub(super) Arc<S>);
@@ -28,8 +28,10 @@ impl<S: Streams + ?Sized> StreamApi for Adapter<S> {
         name: &StreamName,
         create: Create,
         options: WriteOptions,
-    ) -> WriteResult<Created, CreateError> {
-        serve(client, self.0.create_with(name, create, options)).await
+    ) -> WriteResult<Created, CreateFailure> {
+        serve(client, self.0.create_with(name, create, options))
+            .await
+            .map_err(WriteError::convert)
     }
 
     fn append<'a>(
@@ -39,7 +41,8 @@ impl<S: Streams + ?Sized> StreamApi for Adapter<S> {
         append: Append,
         options: WriteOptions,
     ) -> Appending<'a> {
-        Box::pin(serve(client, self.0.append_with(name, append, options)))
+        let appending = serve(client, self.0.append_with(name, append, options));
+        Box::pin(async { appending.await.map_err(WriteError::convert) })
     }
 
     async fn delete(
@@ -47,8 +50,10 @@ impl<S: Streams + ?Sized> StreamApi for Adapter<S> {
         client: &Client,
         name: &StreamName,
         precondition: Precondition,
-    ) -> WriteResult<(), DeleteError> {
-        serve(client, self.0.delete_if(name, precondition)).await
+    ) -> WriteResult<(), DeleteFailure> {
+        serve(client, self.0.delete_if(name, precondition))
+            .await
+            .map_err(WriteError::convert)
     }
 
     async fn trim(
@@ -57,16 +62,20 @@ impl<S: Streams + ?Sized> StreamApi for Adapter<S> {
         name: &StreamName,
         before: ReadFrom,
         precondition: Precondition,
-    ) -> WriteResult<Offset, TrimError> {
-        serve(client, self.0.trim(name, before, precondition)).await
+    ) -> WriteResult<Offset, TrimFailure> {
+        serve(client, self.0.trim(name, before, precondition))
+            .await
+            .map_err(WriteError::convert)
     }
 
-    async fn import(&self, client: &Client, name: &StreamName, part: Part) -> WriteResult<Imported, CreateError> {
-        serve(client, self.0.import(name, part)).await
+    async fn import(&self, client: &Client, name: &StreamName, part: Part) -> WriteResult<Imported, CreateFailure> {
+        serve(client, self.0.import(name, part))
+            .await
+            .map_err(WriteError::convert)
     }
 
-    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateError> {
-        serve(client, self.0.cancel_import(name, id)).await
+    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateFailure> {
+        Ok(serve(client, self.0.cancel_import(name, id)).await?)
     }
 
     async fn head(
@@ -74,12 +83,12 @@ impl<S: Streams + ?Sized> StreamApi for Adapter<S> {
         client: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadError> {
-        serve(client, self.0.head_described(name, consistency)).await
+    ) -> Result<Described<StreamMetadata>, HeadFailure> {
+        Ok(serve(client, self.0.head_described(name, consistency)).await?)
     }
 
-    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
-        serve_held(client, self.0.read_described(name, read)).await
+    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
+        Ok(serve_held(client, self.0.read_described(name, read)).await?)
     }
 
     async fn local_boundary(
@@ -98,16 +107,16 @@ impl<S: Streams + ?Sized> StreamApi for Adapter<S> {
         request: ListRequest,
         filter: &ListFilter,
         consistency: Consistency,
-    ) -> Result<Held<ListPage>, ListError> {
-        serve_held(client, self.0.list_filtered(request, filter, consistency)).await
+    ) -> Result<Held<ListPage>, StreamFault> {
+        Ok(serve_held(client, self.0.list_filtered(request, filter, consistency)).await?)
     }
 
-    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, Fault> {
-        serve_held(client, self.0.usage(path)).await
+    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, StreamFault> {
+        Ok(serve_held(client, self.0.usage(path)).await?)
     }
 
-    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
-        self.0.watch(name).await
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadFailure> {
+        Ok(self.0.watch(name).await?)
     }
 
     fn is_cut_off(&self, name: &StreamName) -> bool {

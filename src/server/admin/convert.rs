@@ -34,7 +34,7 @@ by_field! {
     weir_cluster::ReplicaLine => groups::Replica { id, node, answers, lag }
     weir_cluster::ReplicaHash => groups::ReplicaHash { group, node, replica, applied, hash }
     weir_cluster::SplitStatus => groups::Splits {
-        version, groups, automatic, requested, goal, current, next, waiting_for, failure
+        version, groups, automatic, requested, goal, current, next, waiting_for, waits_for_moves, failure
     }
     weir_cluster::CurrentSplit => groups::CurrentSplit { group, child, stage, copied_bytes, total_bytes, objects_left }
     weir_cluster::ReplicaProblem => repair::ReplicaProblem { node, group, kind, file, stream, cause, repair_error }

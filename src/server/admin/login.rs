@@ -10,7 +10,7 @@ use axum::response::Response;
 use weir_admin_api::Permission;
 use weir_auth::{Credentials, Login, Principal, Right};
 use weir_http::{Challenge, bearer_token, note_login};
-use weir_protocol::Fault;
+use weir_protocol::StreamFault;
 
 use super::problem::{Code, Problem};
 use super::{Phase, Readiness, routing};
@@ -61,10 +61,10 @@ pub(super) async fn check(
     Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
-fn out_of_sync(fault: Fault) -> Problem {
+fn out_of_sync(fault: StreamFault) -> Problem {
     let reason = match fault {
         // The problem's title says the rest.
-        Fault::Unavailable(reason) => reason.to_owned(),
+        StreamFault::Unavailable(reason) => reason.to_string(),
         other => other.to_string(),
     };
     Problem::new(
@@ -92,7 +92,7 @@ async fn authorize(logins: &Logins, phase: Phase, permission: Permission, reques
         && phase != Phase::Starting
         && let Some(lease) = logins.token_lease()
     {
-        let confirmed = lease.confirm_failed_login(request, || authenticate().is_ok()).await;
+        let confirmed = lease.check_failed_login(request, || authenticate().is_ok()).await;
         confirmed.map_err(out_of_sync)?;
     }
     let mut login = attempt?;
@@ -126,7 +126,7 @@ async fn authorize(logins: &Logins, phase: Phase, permission: Permission, reques
     if let Some(lease) = logins.token_lease()
         && login.grants.allow_administration()
     {
-        lease.covers(&login).await.map_err(out_of_sync)?;
+        lease.check(&login).await.map_err(out_of_sync)?;
         login = authenticate()?;
     }
     if !login.grants.allow_administration() {

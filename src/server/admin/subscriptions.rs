@@ -6,7 +6,7 @@ use axum::response::Response;
 use weir_admin_api::{Route as _, routes};
 use weir_budget::Client;
 use weir_http::list_subscriptions;
-use weir_subscription::{Code as Reason, Refusal};
+use weir_subscription::{Code as Reason, Refusal, SubscriptionFailure};
 
 use super::Admin;
 use super::problem::{Code, Problem};
@@ -23,7 +23,8 @@ async fn list(State(admin): State<Admin>, uri: Uri) -> Result<Response, Problem>
     listed.map_err(problem)
 }
 
-fn problem(refusal: Refusal) -> Problem {
+fn problem(failure: SubscriptionFailure) -> Problem {
+    let refusal = Refusal::from(failure);
     let code = match refusal.code {
         Reason::InvalidRequest => Code::InvalidRequest,
         Reason::NotSupported => Code::Refused,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use weir_protocol::{
-    AsFault, Described, Fault, HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult,
+    Described, HasFault, HeadFailure, ListPage, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamFault,
     StreamMetadata, StreamName,
 };
 
@@ -40,12 +40,12 @@ pub trait Backend: Maintenance + Send + Sync + 'static {
 
     /// As [`Self::view`], for a client's read. A replica also checks that it owns the stream, and records damage.
     #[doc(hidden)]
-    fn serve<T, E: AsFault>(
+    fn serve<T, E: HasFault>(
         &self,
         _stream: Option<&StreamName>,
         read: impl FnOnce(&dyn View) -> Result<T, E>,
     ) -> Result<T, E> {
-        self.view(|view| Ok(read(view))).map_err(Fault::from)?
+        self.view(|view| Ok(read(view))).map_err(StreamFault::from)?
     }
 
     #[doc(hidden)]
@@ -68,25 +68,6 @@ impl<B: Backend> Storage for B {
     fn apply(&self, batch: Batch) -> Result<Applied, StorageError> {
         self.commit(batch)
     }
-
-    fn read(
-        &self,
-        name: &StreamName,
-        from: ReadFrom,
-        max_bytes: u64,
-        now: Moment,
-    ) -> Result<Described<ReadResult>, ReadError> {
-        self.read_tiered(name, from, max_bytes, now, &Blocks::default())
-    }
-
-    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError> {
-        self.serve(Some(name), |view| rules::head(view, name, now))
-    }
-
-    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
-        let ownership = self.ownership();
-        self.serve(None, |view| rules::list(view, &ownership, request, now))
-    }
 }
 
 impl<B: Backend> Queries for B {
@@ -97,10 +78,19 @@ impl<B: Backend> Queries for B {
         max_bytes: u64,
         now: Moment,
         blocks: &Blocks,
-    ) -> Result<Described<ReadResult>, ReadError> {
+    ) -> Result<Described<ReadResult>, ReadFailure> {
         self.serve(Some(name), |view| {
             blocks.separate_loss(rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now))
         })?
+    }
+
+    fn describe(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadFailure> {
+        self.serve(Some(name), |view| rules::head(view, name, now))
+    }
+
+    fn list(&self, request: &ListRequest, now: Moment) -> Result<ListPage, StreamFault> {
+        let ownership = self.ownership();
+        self.serve(None, |view| rules::list(view, &ownership, request, now))
     }
 
     fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {

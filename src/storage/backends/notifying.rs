@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use tokio::sync::broadcast;
-use weir_protocol::{AsFault, Fault, StreamName, TailEvent};
+use weir_protocol::{Fault, HasFault, StreamName, TailEvent};
 
 use super::Backend;
 use crate::contract::{Maintenance, Storage as _};
@@ -89,7 +89,7 @@ impl<B: Backend> Backend for Notifying<B> {
         self.backend.committed_ownership()
     }
 
-    fn serve<T, E: AsFault>(
+    fn serve<T, E: HasFault>(
         &self,
         stream: Option<&StreamName>,
         read: impl FnOnce(&dyn View) -> Result<T, E>,

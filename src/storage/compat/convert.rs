@@ -186,13 +186,13 @@ impl From<Reply> for Outcome {
             Reply::Delete(write) => written(write, Self::Delete),
             Reply::Trim(write) => written(write, Self::Trim),
             Reply::Import(write) => written(write, imported),
-            Reply::CancelImport(Err(error)) => Self::Create(Err(error)),
+            Reply::CancelImport(Err(error)) => Self::Create(Err(error.into())),
             Reply::Touch(()) => Self::Touch,
             Reply::Expire(expired) => Self::Expire(expired),
             Reply::Upgrade(()) => Self::Upgrade,
             Reply::Retain(Ok((retained, Offset::ZERO))) => Self::Retain(Ok(retained)),
             Reply::Retain(Ok((retained, earliest))) => Self::RetainTrimmed(retained, earliest),
-            Reply::Retain(Err(error)) => Self::Retain(Err(error)),
+            Reply::Retain(Err(error)) => Self::Retain(Err(error.into())),
             Reply::Release(()) => Self::Release,
             Reply::Acknowledge(()) | Reply::CancelImport(Ok(())) | Reply::Detach(()) | Reply::Split(()) => {
                 Self::Acknowledge
@@ -209,8 +209,8 @@ impl From<Reply> for Outcome {
     }
 }
 
-fn written<T, E>(write: WriteReply<T, E>, outcome: fn(Result<T, E>) -> Outcome) -> Outcome {
-    let outcome = outcome(write.result);
+fn written<T, E>(write: WriteReply<T, impl Into<E>>, outcome: fn(Result<T, E>) -> Outcome) -> Outcome {
+    let outcome = outcome(write.result.map_err(Into::into));
     match write.target {
         Target::Unchecked => outcome,
         Target::Checked(incarnation) => {

@@ -53,7 +53,7 @@ impl<B: Backend> storage::Storage for B {
         max_bytes: u64,
         now: Moment,
     ) -> Result<Described<ReadResult>, ReadError> {
-        Storage::read(self, name, from, max_bytes, now)
+        self.read_limited(name, from, max_bytes, now, &Blocks::default())
     }
 
     fn head_described(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError> {
@@ -68,7 +68,7 @@ impl<B: Backend> storage::Storage for B {
         now: Moment,
         blocks: &Blocks,
     ) -> Result<Described<ReadResult>, ReadError> {
-        Queries::read_tiered(self, name, from, max_bytes, now, blocks)
+        Ok(Queries::read_tiered(self, name, from, max_bytes, now, blocks)?)
     }
 
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
@@ -76,7 +76,7 @@ impl<B: Backend> storage::Storage for B {
     }
 
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
-        Ok(Storage::read(self, name, from, max_bytes, now)?.value)
+        Ok(self.read_described(name, from, max_bytes, now)?.value)
     }
 
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
@@ -171,11 +171,11 @@ impl replica::ReplicaStore for RedbStorage {
     }
 
     fn inherited(&self, name: &StreamName, now: Moment) -> Result<Described<Inherited>, ReadError> {
-        RemoteForks::inherited(self, name, now)
+        Ok(RemoteForks::inherited(self, name, now)?)
     }
 
     fn fetch(&self, range: &RemoteRange, from: Offset, max_bytes: u64, blocks: &Blocks) -> Result<Fetched, ReadError> {
-        RemoteForks::fetch(self, range, from, max_bytes, blocks)
+        Ok(RemoteForks::fetch(self, range, from, max_bytes, blocks)?)
     }
 
     fn outbox(&self, limit: usize) -> Result<Vec<Reference>, StorageError> {
@@ -193,11 +193,11 @@ impl replica::ReplicaStore for RedbStorage {
         max_bytes: u64,
         now: Moment,
     ) -> Option<Result<Described<ReadResult>, ReadError>> {
-        Caches::try_read(self, name, from, max_bytes, now)
+        Some(Caches::try_read(self, name, from, max_bytes, now)?.map_err(Into::into))
     }
 
     fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Described<StreamMetadata>, HeadError>> {
-        Caches::try_head(self, name, now)
+        Some(Caches::try_head(self, name, now)?.map_err(Into::into))
     }
 
     fn cache_bytes(&self) -> usize {
@@ -248,7 +248,7 @@ impl replica::ReplicaStore for RedbStorage {
         now: Moment,
         blocks: &Blocks,
     ) -> Result<Described<ReadResult>, ReadError> {
-        Queries::read_tiered(self, name, from, max_bytes, now, blocks)
+        Ok(Queries::read_tiered(self, name, from, max_bytes, now, blocks)?)
     }
 
     fn ownership(&self) -> Arc<Ownership> {

@@ -10,7 +10,7 @@
 //! | `provided` | the bodies of the provided methods of `Storage` |
 //! | `replica` | the released trait `ReplicaStore` |
 //! | `storage` | the released trait `Storage` |
-//! | `texts` | the released texts of faults |
+//! | `texts` | the released faults and their texts |
 //! | `from_contract`, `to_contract` | adapters between the released traits and the contract |
 //! | `retention`, `split`, `subscriptions`, `tier` | the released paths of the features |
 

@@ -6,7 +6,7 @@ use weir_protocol::{
     TrimError, Unmet, Window, Written,
 };
 
-use crate::features::split::WRONG_GROUP;
+use crate::compat::texts::WRONG_GROUP;
 use crate::types::command::{Change, Expired, Retain};
 use crate::types::moment::Moment;
 use crate::types::reference::{Probed, Reference, ResolvedOrigin, Retained};

@@ -1,6 +1,8 @@
 //! The bodies of the provided methods of [`Storage`].
 
-use weir_protocol::{AppendError, Appended, CreateError, Created, DeleteError, Fault, HeadError, StreamMetadata};
+use weir_protocol::{
+    AppendError, Appended, CreateError, Created, DeleteError, Fault, HeadError, StreamFault, StreamMetadata,
+};
 
 use crate::compat::op::{Batch, Command, Op, Outcome};
 use crate::compat::storage::Storage;
@@ -60,4 +62,10 @@ pub(crate) fn apply_one(storage: &(impl Storage + ?Sized), op: Op, at: Moment) -
     };
     let outcome = storage.apply(batch)?.outcomes.pop();
     outcome.ok_or_else(|| StorageError::Failed("a command had no outcome".to_owned()))
+}
+
+impl From<StorageError> for Fault {
+    fn from(error: StorageError) -> Self {
+        StreamFault::from(error).into()
+    }
 }

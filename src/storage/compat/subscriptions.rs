@@ -3,11 +3,11 @@
 use weir_subscription::{Condition, Notification, Notifications, Page, Secrets, Subscription};
 
 use super::storage::Storage;
+pub use super::texts::STILL_DELETING;
 use super::to_contract::Released;
 use crate::features::subscriptions;
 pub use crate::features::subscriptions::{
-    Bounds, Filter, Links, Place, Queue, QueueEntry, REPAIR_ID, Registrations, STILL_DELETING, Selected, Selection,
-    WAKE_BYTES,
+    Bounds, Filter, Links, Place, Queue, QueueEntry, REPAIR_ID, Registrations, Selected, Selection, WAKE_BYTES,
 };
 use crate::types::error::StorageError;
 

@@ -3,12 +3,13 @@
 use std::ops::Range;
 
 use super::storage::Storage;
+pub use super::texts::TIERED;
 use super::to_contract::Released;
 use crate::features::tier;
 pub use crate::features::tier::{
     Block, Blocks, BoundaryQuery, BucketState, Candidate, Command, Cut, CutPage, Extent, HEADER_BYTES, LeavingPage,
     LocalBoundary, LostPage, LostStream, MAX_BLOCK_BYTES, Missing, OBJECT_BYTES, OBJECT_EXTENTS, Object, ObjectId,
-    Pack, Part, Publish, Recall, Salvage, ScanPage, State, TIERED, UPLOAD_BITS, Update, index_bytes, read_index,
+    Pack, Part, Publish, Recall, Salvage, ScanPage, State, UPLOAD_BITS, Update, index_bytes, read_index,
 };
 use crate::types::error::StorageError;
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use weir_protocol::{
-    Described, HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName,
+    Described, HeadFailure, ListPage, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamFault, StreamMetadata,
+    StreamName,
 };
 
 use super::storage;
@@ -24,24 +25,6 @@ impl Storage for Released<'_> {
     fn apply(&self, _batch: Batch) -> Result<Applied, StorageError> {
         Err(StorageError::Failed("a query must not write".to_owned()))
     }
-
-    fn read(
-        &self,
-        name: &StreamName,
-        from: ReadFrom,
-        max_bytes: u64,
-        now: Moment,
-    ) -> Result<Described<ReadResult>, ReadError> {
-        self.0.read_described(name, from, max_bytes, now)
-    }
-
-    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError> {
-        self.0.head_described(name, now)
-    }
-
-    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
-        self.0.list_streams(request, now)
-    }
 }
 
 impl Maintenance for Released<'_> {}
@@ -54,8 +37,16 @@ impl Queries for Released<'_> {
         max_bytes: u64,
         now: Moment,
         blocks: &Blocks,
-    ) -> Result<Described<ReadResult>, ReadError> {
-        self.0.read_limited(name, from, max_bytes, now, blocks)
+    ) -> Result<Described<ReadResult>, ReadFailure> {
+        Ok(self.0.read_limited(name, from, max_bytes, now, blocks)?)
+    }
+
+    fn describe(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadFailure> {
+        Ok(self.0.head_described(name, now)?)
+    }
+
+    fn list(&self, request: &ListRequest, now: Moment) -> Result<ListPage, StreamFault> {
+        Ok(self.0.list_streams(request, now)?)
     }
 
     fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use weir_protocol::{Described, ListRequest, ReadError, ReadFrom, ReadResult, StreamName};
+use weir_protocol::{
+    Described, HeadFailure, ListPage, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamFault, StreamMetadata,
+    StreamName,
+};
 
 use super::Replication;
 use crate::types::entry::{Entry, KeyRange};
@@ -16,8 +19,8 @@ use crate::types::version::RulesVersion;
 
 /// Internal to Weir. Every backend gets these from its view.
 pub trait Queries {
-    /// As [`Storage::read`](super::Storage::read), with blocks from the cold tier. Both fail with
-    /// [`crate::features::tier::TIERED`] if they need more blocks, which [`Blocks::take_missing`] names.
+    /// Reads whole messages, also from these blocks of the cold tier, and renews nothing. If it needs more blocks, it fails with
+    /// [`FaultReason::Tiered`](weir_protocol::reason::FaultReason::Tiered), and [`Blocks::take_missing`] names them.
     fn read_tiered(
         &self,
         name: &StreamName,
@@ -25,7 +28,13 @@ pub trait Queries {
         max_bytes: u64,
         now: Moment,
         blocks: &Blocks,
-    ) -> Result<Described<ReadResult>, ReadError>;
+    ) -> Result<Described<ReadResult>, ReadFailure>;
+
+    /// A stream's metadata.
+    fn describe(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadFailure>;
+
+    /// One page of the streams, ordered by name.
+    fn list(&self, request: &ListRequest, now: Moment) -> Result<ListPage, StreamFault>;
 
     /// Adds up one page of the streams below a prefix.
     fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError>;

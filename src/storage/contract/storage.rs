@@ -10,6 +10,7 @@ use super::{Maintenance, Messages, Queries, StreamConfig, writes};
 use crate::types::command::{Applied, Batch};
 use crate::types::error::StorageError;
 use crate::types::moment::Moment;
+use crate::types::tier::Blocks;
 
 /// Persistent streams. Every [`Backend`](crate::backends::Backend) has these operations, and
 /// [`Notifying`](crate::backends::Notifying) adds `subscribe`.
@@ -42,7 +43,7 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         data: Payload,
         at: Moment,
     ) -> Result<Created, CreateError> {
-        writes::create(self, name, config.into_create(data, None), at)
+        Ok(writes::create(self, name, config.into_create(data, None), at)?)
     }
 
     /// Creates a stream that inherits another one's messages, up to an offset or its tail. Unless `config` has a TTL or a
@@ -54,7 +55,12 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         config: StreamConfig,
         at: Moment,
     ) -> Result<Created, CreateError> {
-        writes::create(self, name, config.into_create(Payload::empty(), Some(source)), at)
+        Ok(writes::create(
+            self,
+            name,
+            config.into_create(Payload::empty(), Some(source)),
+            at,
+        )?)
     }
 
     /// Appends a message. Returns the offset at which it begins.
@@ -77,17 +83,17 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         producer: ProducerHeaders,
         at: Moment,
     ) -> Result<Appended, AppendError> {
-        writes::append(self, name, messages.into_append(Some(producer)), at)
+        Ok(writes::append(self, name, messages.into_append(Some(producer)), at)?)
     }
 
     /// Closes a stream. Closing a closed stream changes nothing.
     fn close_stream(&self, name: &StreamName, at: Moment) -> Result<(), AppendError> {
-        writes::append(self, name, Append::close(), at).map(drop)
+        Ok(writes::append(self, name, Append::close(), at).map(drop)?)
     }
 
     /// Deletes a stream.
     fn delete(&self, name: &StreamName, at: Moment) -> Result<(), DeleteError> {
-        writes::delete(self, name, at)
+        Ok(writes::delete(self, name, at)?)
     }
 
     /// Removes every stream whose deadline has passed. Returns how many.
@@ -102,10 +108,14 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Result<Described<ReadResult>, ReadError>;
+    ) -> Result<Described<ReadResult>, ReadError> {
+        Ok(self.read_tiered(name, from, max_bytes, now, &Blocks::default())?)
+    }
 
     /// Returns a stream's metadata.
-    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError>;
+    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError> {
+        Ok(self.describe(name, now)?)
+    }
 
     /// Whether a stream exists.
     fn exists(&self, name: &StreamName, now: Moment) -> Result<bool, Fault> {
@@ -116,5 +126,7 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
     }
 
     /// One page of the streams, ordered by name.
-    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError>;
+    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
+        Ok(self.list(request, now)?)
+    }
 }

@@ -3,8 +3,8 @@
 //! A program gets what a client of an upgraded node gets: its input is checked first, and the newest rules apply.
 
 use weir_protocol::{
-    Append, AppendError, Appended, ContentType, Create, CreateError, Created, DeleteError, Fault, ForkRequest,
-    Lifetime, Payload, ProducerHeaders, StreamName, StreamSeq, WriteResult, json,
+    Append, AppendFailure, Appended, ContentType, Create, CreateFailure, Created, DeleteFailure, ForkRequest, Lifetime,
+    Payload, ProducerHeaders, StreamFault, StreamName, StreamSeq, WriteResult, json,
 };
 
 use super::Storage;
@@ -91,7 +91,7 @@ pub(super) fn create(
     name: &StreamName,
     create: Create,
     at: Moment,
-) -> Result<Created, CreateError> {
+) -> Result<Created, CreateFailure> {
     check_framing(create.content_type.as_ref(), &create.payload)?;
     write(storage, command::Create::new(name.clone(), create), at)
 }
@@ -101,17 +101,19 @@ pub(super) fn append(
     name: &StreamName,
     append: Append,
     at: Moment,
-) -> Result<Appended, AppendError> {
+) -> Result<Appended, AppendFailure> {
     check_framing(append.content_type.as_ref(), &append.payload)?;
     if let Some(producer) = &append.producer {
         // Its fields are public, and the stored forms rely on its limits.
-        producer.check().map_err(|error| Fault::Storage(error.to_string()))?;
+        producer
+            .check()
+            .map_err(|error| StreamFault::Storage(error.to_string()))?;
     }
     write(storage, command::Append::new(name.clone(), append), at)
 }
 
 /// The rules take a payload as it is, and readers could not parse a JSON stream after a wrong one.
-fn check_framing(content_type: Option<&ContentType>, payload: &Payload) -> Result<(), Fault> {
+fn check_framing(content_type: Option<&ContentType>, payload: &Payload) -> Result<(), StreamFault> {
     if payload.is_empty() || !content_type.is_some_and(ContentType::is_json) {
         return Ok(());
     }
@@ -120,10 +122,10 @@ fn check_framing(content_type: Option<&ContentType>, payload: &Payload) -> Resul
         return Ok(());
     }
     let cause = "the messages of a JSON stream must come from weir_protocol::json::split";
-    Err(Fault::Storage(cause.to_owned()))
+    Err(StreamFault::Storage(cause.to_owned()))
 }
 
-pub(super) fn delete(storage: &(impl Storage + ?Sized), name: &StreamName, at: Moment) -> Result<(), DeleteError> {
+pub(super) fn delete(storage: &(impl Storage + ?Sized), name: &StreamName, at: Moment) -> Result<(), DeleteFailure> {
     write(storage, command::Delete::new(name.clone()), at)
 }
 
@@ -147,11 +149,11 @@ pub(crate) fn expire_in_steps(step: impl Fn(usize) -> Result<Expired, StorageErr
     }
 }
 
-fn write<T, E: From<Fault>, O>(storage: &(impl Storage + ?Sized), operation: O, at: Moment) -> Result<T, E>
+fn write<T, E: From<StreamFault>, O>(storage: &(impl Storage + ?Sized), operation: O, at: Moment) -> Result<T, E>
 where
     O: Operation<Output = WriteResult<T, E>>,
 {
-    let reply = apply(storage, operation, at).map_err(Fault::from);
+    let reply = apply(storage, operation, at).map_err(StreamFault::from);
     Ok(O::output(reply).map_err(unconditional)?.result)
 }
 

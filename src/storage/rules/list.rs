@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use weir_protocol::{Fault, ListError, ListPage, ListRequest, StreamName, StreamSummary};
+use weir_protocol::{ListPage, ListRequest, StreamFault, StreamName, StreamSummary};
 
 use crate::features::split::Ownership;
 use crate::rules::head::describe;
@@ -17,7 +17,7 @@ pub(crate) fn list(
     ownership: &Ownership,
     request: &ListRequest,
     now: Moment,
-) -> Result<ListPage, ListError> {
+) -> Result<ListPage, StreamFault> {
     let mut page = ListPage::default();
     rows.streams(&request.prefix, request.after.as_deref(), &mut |name, record| {
         if !record.is_visible(now) || !ownership.owns(name.as_str()) {
@@ -33,7 +33,7 @@ pub(crate) fn list(
         });
         ControlFlow::Continue(())
     })
-    .map_err(Fault::from)?;
+    .map_err(StreamFault::from)?;
     Ok(page)
 }
 

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 use weir_protocol::invariant::Violation;
-use weir_protocol::{Fault, Offset};
+use weir_protocol::{Offset, StreamFault};
 
 /// A backend failed. The operation had no effect. After a write has failed with any error but
 /// [`StorageError::Full`], the store refuses writes until it is opened again.
@@ -53,13 +53,23 @@ impl StorageError {
         }
     }
 
+    /// The violation of an invariant that has failed the store, if that is the cause.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn violation(&self) -> Option<Violation> {
+        match self {
+            Self::Failed(cause) => Violation::decode(cause),
+            _ => None,
+        }
+    }
+
     /// A panic under a lock may have left the state behind it inconsistent.
     pub(crate) fn panicked() -> Self {
         Self::Failed("a thread panicked while writing to the store".to_owned())
     }
 }
 
-impl From<StorageError> for Fault {
+impl From<StorageError> for StreamFault {
     fn from(error: StorageError) -> Self {
         match error {
             StorageError::Full => Self::StorageFull,

@@ -2,9 +2,8 @@
 
 use http::HeaderMap;
 use weir_protocol::api::HeldRead;
-use weir_protocol::{
-    Consistency, Described, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, headers,
-};
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Consistency, Described, Incarnation, Offset, Read, ReadFailure, ReadFrom, ReadResult, headers};
 
 use super::message_boundary;
 use super::query::ReadRequest;
@@ -58,7 +57,7 @@ impl ReadRequest {
                 return Ok(first);
             }
         }
-        Err(Fault::Unavailable("the stream is trimmed faster than its snapshot can be read").into())
+        Err(FaultReason::SnapshotTrimmed.fault().into())
     }
 
     async fn checked_read(&self, app: &App, from: ReadFrom, max_bytes: u64) -> Result<HeldRead, Problem> {
@@ -86,7 +85,7 @@ impl ReadRequest {
         let actual = match &result {
             Ok(result) => result.incarnation,
             // An offset of another incarnation need not exist in this one.
-            Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid | ReadError::OffsetTrimmed(_)) => {
+            Err(ReadFailure::OffsetBeyondTail | ReadFailure::OffsetInvalid | ReadFailure::OffsetTrimmed(_)) => {
                 let stream = app
                     .streams()
                     .head(&app.client, &self.name, Consistency::Linearizable)
@@ -107,10 +106,10 @@ fn is_offset_error(problem: &Problem) -> bool {
 
 /// Whether the result of an eventual read may come from a replica that does not have this incarnation yet. An error does not
 /// say which incarnation it is about.
-pub(crate) fn may_be_stale(result: &Result<HeldRead, ReadError>, incarnation: Incarnation) -> bool {
+pub(crate) fn may_be_stale(result: &Result<HeldRead, ReadFailure>, incarnation: Incarnation) -> bool {
     match result {
         Ok(result) => result.incarnation != incarnation,
-        Err(ReadError::Fault(_)) => false,
+        Err(ReadFailure::Fault(_)) => false,
         Err(_) => true,
     }
 }

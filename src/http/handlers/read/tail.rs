@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use weir_protocol::api::HeldRead;
-use weir_protocol::{Consistency, Described, Fault, Offset, Read, ReadError, ReadFrom, ReadResult};
+use weir_protocol::reason::FaultReason;
+use weir_protocol::{Consistency, Described, Offset, Read, ReadFailure, ReadFrom, ReadResult};
 
 use super::catch_up::{History, Limits};
 use super::live::half_closed;
@@ -52,10 +53,7 @@ pub(crate) async fn read(app: &App, request: &ReadRequest, tail: Tail, chunk_byt
     tokio::select! {
         biased;
         result = count_and_read(app, request, tail, chunk_bytes) => result,
-        () = abandoned => {
-            let reason = "the client closed its side of the connection while the server counted messages for 'tail'";
-            Err(Fault::Unavailable(reason).into())
-        }
+        () = abandoned => Err(FaultReason::TailAbandoned.fault().into()),
     }
 }
 
@@ -64,17 +62,14 @@ async fn count_and_read(app: &App, request: &ReadRequest, tail: Tail, chunk_byte
         let end = find_end(app, request, tail).await?;
         match read_before(app, request, tail, end, chunk_bytes).await {
             // A concurrent trim removed counted messages. Others may remain, so count again.
-            Err(ReadError::OffsetTrimmed(_)) => {}
-            Err(ReadError::OffsetInvalid) => {
-                return Err(Fault::Unavailable(
-                    "a node that stores this stream is too old to support the parameter 'tail': finish the upgrade",
-                )
-                .into());
+            Err(ReadFailure::OffsetTrimmed(_)) => {}
+            Err(ReadFailure::OffsetInvalid) => {
+                return Err(FaultReason::TailUnsupported.fault().into());
             }
             result => return Ok(result?),
         }
     }
-    Err(Fault::Unavailable("the stream is trimmed faster than its last messages can be counted").into())
+    Err(FaultReason::TailTrimmed.fault().into())
 }
 
 /// An empty read at the offset from which the messages are counted.
@@ -86,7 +81,7 @@ async fn find_end(app: &App, request: &ReadRequest, tail: Tail) -> Result<Descri
         renews: true,
     };
     let before = tail.before.unwrap_or(ReadFrom::Now);
-    let resolve = |end: &Described<ReadResult>| before.resolve(end.window.earliest, end.next_offset);
+    let resolve = |end: &Described<ReadResult>| before.offset_in(end.window.earliest, end.next_offset);
     let mut end = request.read_incarnation(app, read).await?.release();
     // A lagging replica may not know an offset that another replica has returned.
     if resolve(&end).is_err() && read.consistency == Consistency::Eventual {
@@ -106,7 +101,7 @@ async fn read_before(
     tail: Tail,
     mut end: Described<ReadResult>,
     chunk_bytes: u64,
-) -> Result<Counted, ReadError> {
+) -> Result<Counted, ReadFailure> {
     let history = History {
         app,
         name: &request.name,
@@ -148,7 +143,7 @@ async fn page_start(
     end: &Described<ReadResult>,
     messages: u64,
     limits: Limits,
-) -> Result<Offset, ReadError> {
+) -> Result<Offset, ReadFailure> {
     let earliest = end.window.earliest;
     let end = end.next_offset;
     let counted = messages.min(limits.max_messages.unwrap_or(u64::MAX));

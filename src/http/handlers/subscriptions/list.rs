@@ -5,7 +5,7 @@ use serde_json::Value;
 use weir_budget::{Client, Cost};
 use weir_protocol::{Consistency, StreamName};
 use weir_subscription::api::SubscriptionApi;
-use weir_subscription::{Code, ListOptions, Refusal, Root};
+use weir_subscription::{Code, ListOptions, Refusal, Root, SubscriptionFailure};
 
 use super::description::Description;
 use crate::handlers::list::{DEFAULT_LIST_LIMIT, MAX_LIST_LIMIT};
@@ -15,14 +15,14 @@ use crate::response::problem::Problem;
 /// The requested page of the subscriptions below `root`, as `finish` converts it. The top level lists the subscriptions of all roots too.
 ///
 /// # Errors
-/// [`Refusal`] if the query is invalid, or the subscriptions cannot be read.
+/// If the query is invalid, or the subscriptions cannot be read.
 pub async fn render_page<T: Send + 'static>(
     client: &Client,
     subscriptions: &dyn SubscriptionApi,
     root: Option<&Root>,
     uri: &Uri,
     finish: fn(Value) -> T,
-) -> Result<T, Refusal> {
+) -> Result<T, SubscriptionFailure> {
     let query = Query::of(uri);
     let one = |name| query.one(name).map_err(malformed);
     let limit = one("limit")?.map_or(Some(DEFAULT_LIST_LIMIT), |text| text.parse().ok());
@@ -75,7 +75,7 @@ pub(crate) async fn page_below(
     subscriptions: &dyn SubscriptionApi,
     root: Option<&Root>,
     uri: &Uri,
-) -> Result<Value, Refusal> {
+) -> Result<Value, SubscriptionFailure> {
     render_page(client, subscriptions, root, uri, std::convert::identity).await
 }
 

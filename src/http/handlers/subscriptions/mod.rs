@@ -21,8 +21,8 @@ use weir_protocol::StreamName;
 use weir_protocol::name::STREAM_ROOT;
 use weir_subscription::api::SubscriptionApi;
 use weir_subscription::{
-    Acknowledgement, Code, Config, Owner, Refusal, Root, Subscription, Update, answered, claimed, parse_claim,
-    parse_streams,
+    Acknowledgement, Code, Config, Owner, Refusal, Root, Subscription, SubscriptionFailure, Update, answered, claimed,
+    parse_claim, parse_streams,
 };
 
 use self::description::Description;
@@ -49,7 +49,7 @@ pub(crate) async fn authenticate(
     root: Option<&Root>,
     id: &str,
     headers: &HeaderMap,
-) -> Result<Caller, Refusal> {
+) -> Result<Caller, SubscriptionFailure> {
     let Some(subscriptions) = app.subscriptions() else {
         return Ok(Caller::Public);
     };
@@ -231,12 +231,17 @@ impl Call<'_> {
         Ok(memory.resize(bytes).map_err(BodyError::from)?)
     }
 
-    async fn create(&self, id: &str, condition: CreateCondition, config: Config) -> Result<Response, Refusal> {
+    async fn create(
+        &self,
+        id: &str,
+        condition: CreateCondition,
+        config: Config,
+    ) -> Result<Response, SubscriptionFailure> {
         if condition == CreateCondition::New {
             match self.subscriptions.get(&self.app.client, id).await {
-                Err(refusal) if refusal.code == Code::NotFound => {}
+                Err(refusal) if refusal.code() == Code::NotFound => {}
                 Err(refusal) => return Err(refusal),
-                Ok(_) => return Err(already_exists()),
+                Ok(_) => return Err(already_exists().into()),
             }
         }
         let base_url = self.app.absolute_url(self.parts, STREAM_ROOT);
@@ -246,9 +251,9 @@ impl Call<'_> {
             .await
         {
             // A concurrent request created it first.
-            Ok(created) if !created.is_new && condition == CreateCondition::New => return Err(already_exists()),
-            Err(refusal) if condition == CreateCondition::New && refusal.code == Code::Exists => {
-                return Err(already_exists());
+            Ok(created) if !created.is_new && condition == CreateCondition::New => return Err(already_exists().into()),
+            Err(refusal) if condition == CreateCondition::New && refusal.code() == Code::Exists => {
+                return Err(already_exists().into());
             }
             created => created?,
         };
@@ -260,7 +265,11 @@ impl Call<'_> {
         self.describe(status, created.map(|created| created.subscription)).await
     }
 
-    async fn describe(&self, status: StatusCode, subscription: Held<Subscription>) -> Result<Response, Refusal> {
+    async fn describe(
+        &self,
+        status: StatusCode,
+        subscription: Held<Subscription>,
+    ) -> Result<Response, SubscriptionFailure> {
         let keys = if subscription.config.is_webhook() {
             self.subscriptions.keys(&self.app.client).await?
         } else {
@@ -317,7 +326,7 @@ impl Call<'_> {
         Ok(response(StatusCode::OK, &json!({"ok": true, "next_wake": next})))
     }
 
-    async fn keys(&self) -> Result<Response, Refusal> {
+    async fn keys(&self) -> Result<Response, SubscriptionFailure> {
         let keys = self.subscriptions.keys(&self.app.client).await?;
         let mut response = response(StatusCode::OK, &json!({ "keys": keys }));
         let headers = response.headers_mut();

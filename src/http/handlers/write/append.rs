@@ -8,7 +8,7 @@ use http::{HeaderMap, StatusCode};
 use weir_budget::Reservation;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, ContentType, Offset, Payload, ProducerHeaders, StreamName, StreamSeq,
+    Append, AppendFailure, Appended, Consistency, ContentType, Offset, Payload, ProducerHeaders, StreamName, StreamSeq,
     headers,
 };
 
@@ -45,6 +45,7 @@ async fn append(app: &App, parts: &mut Parts, body: &mut Incoming) -> Result<Res
         Err(problem) if problem.is(Code::StreamClosed) => {
             Err(Box::pin(writer_timeout::explain_close(app, &name, problem)).await)
         }
+        Err(problem) if parts.headers.contains_key(headers::PRODUCER_ID) => Err(problem.for_producer()),
         result => result,
     };
     result.map_err(|problem| with_producer_sequence(problem, &parts.headers).about(&name))
@@ -177,12 +178,12 @@ async fn preferred_error(app: &App, name: &StreamName, headers: &HeaderMap, prob
     };
     if stream.closed {
         let next_offset = stream.next_offset;
-        return AppendError::Closed { next_offset }.into();
+        return AppendFailure::Closed { next_offset }.into();
     }
     let given = request::header(headers, "content-type").ok().flatten();
     match given.and_then(|text| ContentType::parse(text).ok()) {
         Some(given) if !given.same_media_type(&stream.content_type) => {
-            AppendError::ContentTypeMismatch(stream.value.content_type).into()
+            AppendFailure::ContentTypeMismatch(stream.value.content_type).into()
         }
         _ => problem,
     }

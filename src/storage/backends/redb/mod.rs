@@ -58,7 +58,7 @@ use std::sync::Arc;
 
 use ::redb::{Builder, Database, ReadableTable as _, TableHandle as _};
 use bytes::Bytes;
-use weir_protocol::{AsFault, Fault, StreamName};
+use weir_protocol::{HasFault, StreamFault, StreamName};
 
 pub use self::child::{ChildProgress, ChildStore};
 pub use self::chunk::ExportVerifier;
@@ -162,7 +162,7 @@ impl RedbStorage {
     }
 
     /// Like [`Self::serve`], but never waits for the disk. Faults are left to `serve`, which records damage.
-    fn try_serve<T, E: AsFault>(
+    fn try_serve<T, E: HasFault>(
         &self,
         stream: &StreamName,
         read: impl FnOnce(&Snapshot<CachedView>) -> Option<Result<T, E>>,
@@ -178,9 +178,9 @@ impl RedbStorage {
     }
 
     /// Fails if a split has moved the stream away. Called after a read: if the store still owns the stream, so did the view.
-    fn require_ownership(&self, stream: Option<&StreamName>) -> Result<(), Fault> {
+    fn require_ownership(&self, stream: Option<&StreamName>) -> Result<(), StreamFault> {
         match stream {
-            Some(stream) => self.store.ownership().require(stream.as_str()),
+            Some(stream) => self.store.ownership().check(stream.as_str()),
             None => Ok(()),
         }
     }
@@ -311,7 +311,7 @@ impl Backend for RedbStorage {
         self.store.write(|writer| Ok(writer.rules))
     }
 
-    fn serve<T, E: AsFault>(
+    fn serve<T, E: HasFault>(
         &self,
         stream: Option<&StreamName>,
         read: impl FnOnce(&dyn View) -> Result<T, E>,
@@ -319,9 +319,9 @@ impl Backend for RedbStorage {
         let result = self.store.snapshot().and_then(|view| contain(|| read(&view)));
         self.require_ownership(stream)?;
         result
-            .unwrap_or_else(|error| Err(Fault::from(error).into()))
+            .unwrap_or_else(|error| Err(StreamFault::from(error).into()))
             .map_err(|error| match error.as_fault() {
-                Some(Fault::Damaged { cause, .. }) => {
+                Some(StreamFault::Damaged { cause, .. }) => {
                     self.store
                         .open()
                         .control
@@ -329,9 +329,9 @@ impl Backend for RedbStorage {
                     error
                 }
                 // redb refuses all reads after a write has hit damage.
-                Some(Fault::Storage(_)) => self
-                    .damage()
-                    .map_or(error, |damage| Fault::from(StorageError::Damaged(damage.cause)).into()),
+                Some(StreamFault::Storage(_)) => self.damage().map_or(error, |damage| {
+                    StreamFault::from(StorageError::Damaged(damage.cause)).into()
+                }),
                 _ => error,
             })
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use weir_subscription::{
-    Action, Change, Code, Command, Linked, Now, Refusal, Response, Rules, StreamPositions, Subscription,
+    Action, Change, Code, Command, Linked, Now, Refusal, Response, Rules, STILL_DELETING, StreamPositions, Subscription,
 };
 
 use super::excerpt::{Excerpt, Extent, Source as _};
@@ -19,15 +19,6 @@ use crate::overlay::Overlay;
 use crate::types::entry;
 use crate::types::error::StorageError;
 use crate::types::limits::{NAMES_PER_ENTRY, REMOVED_LINK_ENTRIES, SPARE_PENDING_LINKS};
-
-/// Why a create is refused while its predecessor's links are being removed. Each attempt removes more of them.
-pub const STILL_DELETING: &str = "an earlier subscription with this id is still being deleted";
-
-/// Whether this is that refusal. Replicas store it, and [`Code`] is released, so only its text can tell it from others.
-#[must_use]
-pub fn is_still_deleting(refusal: &Refusal) -> bool {
-    refusal.code == Code::Unavailable && refusal.message == STILL_DELETING
-}
 
 /// Removes more of what a deleted subscription has left. Returns the refusal of a create that must wait for the rest.
 pub(super) fn clear_leftovers(

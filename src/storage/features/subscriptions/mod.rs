@@ -31,7 +31,6 @@ mod turns;
 pub(crate) mod watch;
 
 pub(crate) use apply::apply;
-pub use indexed::{STILL_DELETING, is_still_deleting};
 pub use key::Queue;
 pub use read::{
     Links, Place, QueueEntry, Registrations, conditions, get, has_work, linked, list, list_linked, load, notes,

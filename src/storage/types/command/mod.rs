@@ -20,8 +20,8 @@ mod streams;
 
 use weir_protocol::import::Imported;
 use weir_protocol::{
-    AppendError, Appended, CreateError, Created, DeleteError, Fault, Offset, Precondition, TrimError, WriteError,
-    WriteResult,
+    AppendFailure, Appended, CreateFailure, Created, DeleteFailure, Offset, Precondition, StreamFault, TrimFailure,
+    WriteError, WriteResult,
 };
 
 pub use self::batch::{Applied, Batch, Change};
@@ -42,7 +42,7 @@ pub trait Operation: Into<Command> {
     type Output;
 
     /// Converts the reply to this operation, or the fault that has prevented one.
-    fn output(reply: Result<Reply, Fault>) -> Self::Output;
+    fn output(reply: Result<Reply, StreamFault>) -> Self::Output;
 }
 
 /// Defines [`Command`], [`Reply`] and each [`Operation`] from one table, so that they cannot disagree.
@@ -81,7 +81,7 @@ macro_rules! operations {
                 type Output = WriteResult<$value, $error>;
 
                 #[inline]
-                fn output(reply: Result<Reply, Fault>) -> Self::Output {
+                fn output(reply: Result<Reply, StreamFault>) -> Self::Output {
                     match reply {
                         Ok(Reply::$write(write)) => write.into_result(),
                         Ok(Reply::Refused(Refusal::Unmet(unmet))) => Err(WriteError::Unmet(unmet)),
@@ -99,9 +99,9 @@ macro_rules! operations {
             }
 
             impl Operation for $operation {
-                type Output = Result<$reply, Fault>;
+                type Output = Result<$reply, StreamFault>;
 
-                fn output(reply: Result<Reply, Fault>) -> Self::Output {
+                fn output(reply: Result<Reply, StreamFault>) -> Self::Output {
                     match reply {
                         Ok(Reply::$other(value)) => Ok(value),
                         failed => Err(reply::fault_of(failed)),
@@ -114,18 +114,18 @@ macro_rules! operations {
 
 operations! {
     writes {
-        Create -> Created, CreateError;
-        Append -> Appended, AppendError;
-        Delete -> (), DeleteError;
-        Trim -> Offset, TrimError;
-        Import -> Imported, CreateError;
+        Create -> Created, CreateFailure;
+        Append -> Appended, AppendFailure;
+        Delete -> (), DeleteFailure;
+        Trim -> Offset, TrimFailure;
+        Import -> Imported, CreateFailure;
     }
     others {
-        CancelImport(CancelImport) -> Result<(), CreateError>;
+        CancelImport(CancelImport) -> Result<(), CreateFailure>;
         Touch(Touch) -> ();
         Expire(Expire) -> Expired;
         Upgrade(Upgrade) -> ();
-        Retain(RetainSource) -> Result<(Retained, Offset), CreateError>;
+        Retain(RetainSource) -> Result<(Retained, Offset), CreateFailure>;
         Release(Release) -> ();
         Acknowledge(Acknowledge) -> ();
         Probe(Probe) -> Probed;

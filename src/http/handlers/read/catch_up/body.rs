@@ -10,7 +10,7 @@ use http::Extensions;
 use tokio::time::{Instant, sleep};
 use weir_budget::{Cost, Held, compute};
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Fault, Incarnation, Offset, ReadError, ReadResult, StreamName, json};
+use weir_protocol::{Incarnation, Offset, ReadFailure, ReadResult, StreamFault, StreamName, json};
 
 use super::history::History;
 use crate::admission::permit::ResponsePermit;
@@ -110,7 +110,7 @@ struct Sender {
 
 impl Sender {
     /// The next piece. An error aborts the response, so that no client mistakes a partial response for a complete one.
-    async fn pull(&mut self) -> Result<Option<Bytes>, ReadError> {
+    async fn pull(&mut self) -> Result<Option<Bytes>, ReadFailure> {
         if self.outbox.is_empty() && self.position < self.end {
             let left = self.end.position() - self.position.position();
             let mut permit =
@@ -134,7 +134,7 @@ impl Sender {
         Ok(self.outbox.pop_front())
     }
 
-    async fn read(&self, max_bytes: u64) -> Result<ReadResult, ReadError> {
+    async fn read(&self, max_bytes: u64) -> Result<ReadResult, ReadFailure> {
         let app = self.app.for_admitted_read()?;
         let history = History {
             app: &app,
@@ -144,7 +144,7 @@ impl Sender {
         let deadline = Instant::now() + CHUNK_TIMEOUT;
         loop {
             match history.read(self.position.position(), max_bytes).await {
-                Err(ReadError::Fault(fault @ (Fault::Overloaded | Fault::Unavailable(_))))
+                Err(ReadFailure::Fault(fault @ (StreamFault::Overloaded | StreamFault::Unavailable(_))))
                     if !FaultReason::Recreated.caused(&fault) && Instant::now() < deadline =>
                 {
                     sleep(CHUNK_RETRY_PAUSE).await

@@ -1,6 +1,6 @@
 //! Decides where a response ends. That depends on the stream and the configuration, never on free memory.
 
-use weir_protocol::{Consistency, ContentType, Fault, ReadError, ReadResult, StreamMetadata};
+use weir_protocol::{Consistency, ContentType, ReadFailure, ReadResult, StreamFault, StreamMetadata};
 
 use super::history::{History, RECREATED, offset};
 use crate::handlers::read::query::ReadRequest;
@@ -101,10 +101,10 @@ pub(super) async fn of(
     } else {
         match history.round_down(offset(limit), first.next_offset).await {
             // During a rolling upgrade, an older node cannot find boundaries in JSON.
-            Err(ReadError::OffsetInvalid | ReadError::Fault(Fault::Damaged { .. })) => {
+            Err(ReadFailure::OffsetInvalid | ReadFailure::Fault(StreamFault::Damaged { .. })) => {
                 scan_intact(&history, first_end, tail, fits).await?
             }
-            Err(ReadError::OffsetTrimmed(_)) => first_end,
+            Err(ReadFailure::OffsetTrimmed(_)) => first_end,
             boundary => boundary?.position(),
         }
     };
@@ -126,7 +126,7 @@ async fn scan_intact(
     from: u64,
     tail: u64,
     fits: impl Fn(u64, u64) -> bool,
-) -> Result<u64, ReadError> {
+) -> Result<u64, ReadFailure> {
     let mut reached = from;
     let accepts = |number, end| {
         if fits(number, end) {
@@ -135,9 +135,9 @@ async fn scan_intact(
         reached == end
     };
     match history.scan(from, tail, accepts).await {
-        Ok(_) | Err(ReadError::Fault(Fault::Damaged { .. })) => Ok(reached),
+        Ok(_) | Err(ReadFailure::Fault(StreamFault::Damaged { .. })) => Ok(reached),
         // The response ends with what was read already, and the next request reports the trim.
-        Err(ReadError::OffsetTrimmed(_)) => Ok(from),
+        Err(ReadFailure::OffsetTrimmed(_)) => Ok(from),
         Err(error) => Err(error),
     }
 }

@@ -3,12 +3,14 @@
 use http::Extensions;
 use weir_budget::Held;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName};
+use weir_protocol::{
+    Consistency, Incarnation, Offset, Read, ReadFailure, ReadFrom, ReadResult, StreamFault, StreamName,
+};
 
 use crate::admission::permit::{MAX_CHUNK_BYTES, MIN_CHUNK_BYTES, ResponsePermit};
 use crate::state::App;
 
-pub(crate) const RECREATED: Fault = FaultReason::Recreated.fault();
+pub(crate) const RECREATED: StreamFault = FaultReason::Recreated.fault();
 
 /// One incarnation of a stream. All positions are at or before a tail that the request has seen.
 pub(crate) struct History<'a> {
@@ -19,7 +21,7 @@ pub(crate) struct History<'a> {
 
 impl History<'_> {
     /// Reads at least one message. Any replica that has it will do, so only a lagging one waits for the read barrier.
-    pub(crate) async fn read(&self, from: u64, max_bytes: u64) -> Result<Held<ReadResult>, ReadError> {
+    pub(crate) async fn read(&self, from: u64, max_bytes: u64) -> Result<Held<ReadResult>, ReadFailure> {
         let mut read = Read {
             from: ReadFrom::At(offset(from)),
             max_bytes,
@@ -33,8 +35,8 @@ impl History<'_> {
                     return Ok(result.map(|described| described.value));
                 }
                 Ok(_) => RECREATED.into(),
-                Err(ReadError::Fault(fault)) => {
-                    if matches!(fault, Fault::Damaged { .. }) {
+                Err(ReadFailure::Fault(fault)) => {
+                    if matches!(fault, StreamFault::Damaged { .. }) {
                         self.app.damaged_streams.insert(self.name, self.incarnation).await;
                     }
                     return Err(fault.into());
@@ -55,7 +57,7 @@ impl History<'_> {
         from: u64,
         until: u64,
         mut accepts: impl FnMut(u64, u64) -> bool,
-    ) -> Result<(u64, u64), ReadError> {
+    ) -> Result<(u64, u64), ReadFailure> {
         let mut count = 0;
         let mut position = from;
         while position < until {
@@ -79,7 +81,7 @@ impl History<'_> {
     }
 
     /// The first message boundary at or after `position`. The result is at least the boundary `floor`.
-    async fn round_up(&self, position: u64, floor: Offset) -> Result<u64, ReadError> {
+    async fn round_up(&self, position: u64, floor: Offset) -> Result<u64, ReadFailure> {
         if position <= floor.position() {
             return Ok(floor.position());
         }
@@ -104,7 +106,7 @@ impl History<'_> {
     }
 
     /// The last message boundary at or before `position`. Reads nothing before the boundary `floor`.
-    pub(crate) async fn round_down(&self, position: Offset, floor: Offset) -> Result<Offset, ReadError> {
+    pub(crate) async fn round_down(&self, position: Offset, floor: Offset) -> Result<Offset, ReadFailure> {
         if position > floor && self.is_known_boundary(position).await {
             return Ok(position);
         }
@@ -114,7 +116,7 @@ impl History<'_> {
     }
 
     /// The boundary that lies `messages` before the boundary `end`, or else `floor`.
-    pub(crate) async fn rewind(&self, end: Offset, messages: u64, floor: Offset) -> Result<Offset, ReadError> {
+    pub(crate) async fn rewind(&self, end: Offset, messages: u64, floor: Offset) -> Result<Offset, ReadFailure> {
         self.rewind_within(end, messages, u64::MAX, floor).await
     }
 
@@ -126,7 +128,7 @@ impl History<'_> {
         mut messages: u64,
         max_bytes: u64,
         floor: Offset,
-    ) -> Result<Offset, ReadError> {
+    ) -> Result<Offset, ReadFailure> {
         let mut end = end.position();
         let mut window = MIN_CHUNK_BYTES;
         let lowest = end.saturating_sub(max_bytes).max(floor.position());

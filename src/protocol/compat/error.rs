@@ -1,4 +1,4 @@
-//! Errors, one enum per operation. The front end maps each variant to an HTTP status, all in one place.
+//! The errors that programs get, one enum per operation.
 
 use thiserror::Error;
 
@@ -58,7 +58,8 @@ pub enum Fault {
         /// What it counts: `bytes` or `streams`.
         unit: &'static str,
     },
-    /// The implementation, or the cluster version in force, lacks a feature. Nothing was done.
+    /// The request is not valid, or needs a feature that the implementation or the cluster version in force lacks. Nothing was
+    /// done, and a retry does not help.
     #[error("{0}")]
     Unsupported(&'static str),
 }
