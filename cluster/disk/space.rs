@@ -77,6 +77,8 @@ pub(crate) struct DiskSpace {
     unapplied_bytes: Gauge<u64>,
     /// Returns whether the disk has refused a store's writes.
     has_refused: Gauge<bool>,
+    /// Returns whether the streams of a node without a disk have used up their share of its memory.
+    is_memory_full: Gauge<bool>,
     /// See [`super::log_room`].
     log_room: Mutex<LogRoom>,
     /// Held while a store is being shrunk, which needs extra space for a moment.
@@ -174,6 +176,11 @@ impl DiskSpace {
         let _ = self.has_refused.set(Box::new(has_refused));
     }
 
+    /// As [`Self::count_memtables`], for whether streams that are kept in memory have used up their share of it.
+    pub(crate) fn watch_memory(&self, is_full: impl Fn() -> bool + Send + Sync + 'static) {
+        let _ = self.is_memory_full.set(Box::new(is_full));
+    }
+
     /// A file on this disk that has no name, so that a crash leaves nothing behind.
     pub(crate) fn temporary_file(&self) -> io::Result<File> {
         let (_, dir) = self.dir.as_ref().ok_or(io::ErrorKind::Unsupported)?;
@@ -220,7 +227,7 @@ impl DiskSpace {
     /// Whether there was room for new writes at the last check, a moment ago.
     pub(crate) fn has_room(&self) -> bool {
         if self.dir.is_none() {
-            return true;
+            return !self.is_memory_full.get().is_some_and(|is_full| is_full());
         }
         let mut last_check = self.last_check.lock();
         match *last_check {

@@ -76,6 +76,11 @@ impl MemoryBudget {
         self.reads_in_flight() + RESERVED_THREADS
     }
 
+    /// For all streams, with the storage `memory`. A full store alone must not make the node short of memory.
+    pub(super) fn stored_stream_bytes(self) -> u64 {
+        (self.bytes / 2).saturating_sub(FIXED_BYTES / 2).max(self.bytes / 4)
+    }
+
     pub(super) fn memtable_bytes(self) -> u64 {
         self.beyond_fixed().share(8, 256 * MIB)
     }

@@ -393,6 +393,13 @@ impl Opening {
         let weak_manager = Arc::downgrade(&manager);
         self.space
             .watch_refusals(move || weak_manager.upgrade().is_some_and(|manager| manager.lacks_space()));
+        let weak_manager = Arc::downgrade(&manager);
+        let share_bytes = self.memory.stored_stream_bytes();
+        self.space.watch_memory(move || {
+            weak_manager
+                .upgrade()
+                .is_some_and(|manager| manager.streams_in_memory_bytes() >= share_bytes)
+        });
         let flush = flush_memtables(Arc::clone(&manager), Arc::clone(&self.flush_requested));
         self.until_stopped().spawn_critical("flush", flush);
         let disk_load = watch_disk_load(Arc::clone(&manager));

@@ -238,6 +238,14 @@ impl ReplicaManager {
         locals.map(|local| local.replica.observer.unapplied_bytes()).sum()
     }
 
+    /// About how much memory the stores' streams take, if the stores have them nowhere else.
+    pub(crate) fn streams_in_memory_bytes(&self) -> u64 {
+        let locals = self.groups().into_iter().filter_map(|group| group.host.local());
+        locals
+            .map(|local| local.machine.store().streams_in_memory_bytes())
+            .sum()
+    }
+
     /// Whether the writes of a store wait for disk space.
     pub(crate) fn lacks_space(&self) -> bool {
         let mut locals = self.groups().into_iter().filter_map(|group| group.host.local());

@@ -49,14 +49,9 @@ pub fn split(body: &Bytes) -> Result<Payload, JsonError> {
             JsonError::Invalid(error.to_string())
         }
     };
-    let mut framing = Framing {
-        // In an array, a comma or bracket follows each message and makes room for its framing comma. A single value
-        // needs one more byte.
-        bytes: BytesMut::with_capacity(body.len() + 1),
-        lengths: Packer::default(),
-        has_too_large: false,
-        has_too_deep: false,
-    };
+    // In an array, a comma or bracket follows each message and makes room for its framing comma. A single value
+    // needs one more byte.
+    let mut framing = Framing::with_capacity(body.len() + 1);
     let first = body.iter().find(|byte| !matches!(byte, b' ' | b'\t' | b'\r' | b'\n'));
     if first == Some(&b'[') {
         let mut parser = serde_json::Deserializer::from_slice(body);
@@ -65,13 +60,19 @@ pub fn split(body: &Bytes) -> Result<Payload, JsonError> {
     } else {
         framing.add(serde_json::from_slice(body).map_err(invalid)?);
     }
-    if framing.has_too_deep {
-        return Err(JsonError::TooDeep);
+    framing.finish()
+}
+
+/// Frames each message of a payload as one JSON value, which may have its comma already.
+pub(crate) fn frame(payload: &Payload) -> Result<Payload, JsonError> {
+    let mut framing = Framing::with_capacity(payload.bytes().len() + payload.lengths().len());
+    let mut rest = &payload.bytes()[..];
+    for length in payload.lengths().iter() {
+        let message = rest.split_off(..length as usize).unwrap_or_default();
+        let value = serde_json::from_slice(message.strip_suffix(b",").unwrap_or(message));
+        framing.add(value.map_err(|error| JsonError::Invalid(error.to_string()))?);
     }
-    if framing.has_too_large {
-        return Err(JsonError::TooLarge);
-    }
-    Payload::from_parts(framing.bytes.freeze(), framing.lengths.finish()).ok_or(JsonError::TooLarge)
+    framing.finish()
 }
 
 /// Frames messages while they are parsed. A list of their positions would take eight times as much memory as a body of
@@ -84,6 +85,25 @@ struct Framing {
 }
 
 impl Framing {
+    fn with_capacity(bytes: usize) -> Self {
+        Self {
+            bytes: BytesMut::with_capacity(bytes),
+            lengths: Packer::default(),
+            has_too_large: false,
+            has_too_deep: false,
+        }
+    }
+
+    fn finish(self) -> Result<Payload, JsonError> {
+        if self.has_too_deep {
+            return Err(JsonError::TooDeep);
+        }
+        if self.has_too_large {
+            return Err(JsonError::TooLarge);
+        }
+        Payload::from_parts(self.bytes.freeze(), self.lengths.finish()).ok_or(JsonError::TooLarge)
+    }
+
     fn add(&mut self, message: &RawValue) {
         let text = message.get().as_bytes();
         let length = u32::try_from(text.len() + 1);

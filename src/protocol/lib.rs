@@ -5,6 +5,7 @@
 //! | `api` | the internal trait `StreamApi`, between the front end and the cluster |
 //! | `operation`, `failure` | its requests, results and errors |
 //! | `reason` | the reasons of those errors, and their texts |
+//! | `validity` | what is wrong with a write, whatever is stored |
 //! | `service`, `streams` | the options of a write; watches on tails |
 //! | `feature` | the cluster version that each feature needs |
 //! | `invariant` | what replicas check while they run |
@@ -76,6 +77,8 @@ pub mod stream_seq;
 pub mod streams;
 pub mod time;
 pub mod usage;
+#[doc(hidden)]
+pub mod validity;
 
 pub use compat::error;
 pub use content_type::ContentType;

@@ -214,6 +214,13 @@ impl ReadResult {
         }
     }
 
+    /// The messages, one by one. Those of a JSON stream come without the commas that are stored with them.
+    pub fn messages(&self) -> impl Iterator<Item = Bytes> + '_ {
+        let framing_bytes = usize::from(self.content_type.is_json());
+        let stored = self.runs.iter().flat_map(Run::messages);
+        stored.map(move |message| message.slice(..message.len().saturating_sub(framing_bytes)))
+    }
+
     /// The stored bytes as chunks.
     #[must_use]
     pub fn into_chunks(self) -> Vec<Bytes> {
@@ -244,6 +251,14 @@ pub struct StreamMetadata {
     pub expires_at: Option<Timestamp>,
     /// A fork's source, and the offset at which the fork left it.
     pub fork: Option<(StreamName, Offset)>,
+}
+
+impl StreamMetadata {
+    /// When the stream was created.
+    #[must_use]
+    pub fn created_at(&self) -> Timestamp {
+        self.incarnation.created_at
+    }
 }
 
 /// Requests one page of the list of streams.

@@ -50,19 +50,17 @@ impl ProducerHeaders {
             (Some(id), Some(epoch), Some(seq)) => (id, epoch, seq),
             _ => return Err(ProducerHeadersError::Incomplete),
         };
-        if !is_valid_id(id) {
-            return Err(ProducerHeadersError::Id);
-        }
-        let epoch = safe_integer(epoch).ok_or(ProducerHeadersError::Epoch)?;
-        let seq = safe_integer(seq).ok_or(ProducerHeadersError::Seq)?;
-        Ok(Some(Self {
+        // A number that cannot be read is out of range too.
+        let headers = Self {
             id: id.into(),
-            epoch,
-            seq,
-        }))
+            epoch: integer(epoch).unwrap_or(u64::MAX),
+            seq: integer(seq).unwrap_or(u64::MAX),
+        };
+        headers.check()?;
+        Ok(Some(headers))
     }
 
-    /// Checks headers that were not parsed against the same limits.
+    /// Checks the limits of the three values.
     pub fn check(&self) -> Result<(), ProducerHeadersError> {
         if !is_valid_id(&self.id) {
             return Err(ProducerHeadersError::Id);
@@ -81,11 +79,11 @@ fn within_safe_range(value: u64) -> Option<u64> {
     (value <= MAX_SAFE_INTEGER).then_some(value)
 }
 
-fn safe_integer(text: &str) -> Option<u64> {
+fn integer(text: &str) -> Option<u64> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    within_safe_range(text.parse().ok()?)
+    text.parse().ok()
 }
 
 /// A stream's deduplication state for one producer.

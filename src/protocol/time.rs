@@ -48,8 +48,12 @@ impl Timestamp {
         let parsed = DateTime::parse_from_rfc3339(text).ok()?;
         u64::try_from(parsed.timestamp_millis())
             .ok()
-            .filter(|millis| *millis <= LAST_RFC3339_MS)
             .map(Self)
+            .filter(|instant| instant.fits_rfc3339())
+    }
+
+    pub(crate) fn fits_rfc3339(self) -> bool {
+        self.0 <= LAST_RFC3339_MS
     }
 
     /// RFC 3339 in UTC with milliseconds, such as `2026-11-23T14:48:50.000Z`.

@@ -1,8 +1,30 @@
-//! The storage contract, its rules and three backends. Begin with [`contract::Storage`], or with `tests/example.rs`.
+//! Durable, append-only streams in memory, in files or in redb: the storage of Weir, as a library.
+//!
+//! ```
+//! use weir_storage::prelude::*;
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!
+//! let storage = Location::Memory.open(Limits::default())?;
+//! let name = StreamName::new("chat/1")?;
+//! let text = ContentType::parse("text/plain")?;
+//! storage.create_stream(&name, StreamConfig::new(text.clone()), Moment::now())?;
+//! storage.batch_append(&name, Messages::of(text, ["hello", "world"])?, Moment::now())?;
+//! let read = storage.read(&name, ReadFrom::Start, 1 << 20, Moment::now())?;
+//! assert!(read.messages().eq(["hello", "world"]));
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! [`Location`](backends::Location) chooses the backend, and [`contract::Storage`] has all operations with their guarantees.
+//! `tests/example.rs` goes on to forks, producers and subscribers. The other items are for Weir's cluster, or for further backends.
+//!
+//! # Structure
+//!
 //! The rules are deterministic, so that a store can be replicated.
 //!
 //! | layer | module | contents |
 //! |---|---|---|
+//! | 6 | `prelude` | all that a program needs |
 //! | 6 | `compat` | released items, as adapters |
 //! | 5 | `backends` | memory, file and redb |
 //! | 4 | `rules` | what each operation does, the same for every backend |
@@ -21,12 +43,15 @@
 //! Deliberately absent: async code, as callers bring their own threads. A batch returns its changes
 //! ([`command::Applied::changes`]), and the caller or [`backends::Notifying`] wakes the readers.
 
+#![cfg_attr(test, allow(deprecated, reason = "many tests go through the released trait"))]
+
 pub mod backends;
 mod compat;
 pub mod contract;
 #[doc(hidden)]
 pub mod features;
 mod overlay;
+pub mod prelude;
 mod rules;
 mod types;
 
@@ -39,6 +64,7 @@ pub use backends::redb::{
 };
 pub use compat::extended::{ExtendedBatch, ExtendedOp};
 pub use compat::op::{Applied, Batch, Command, Op, Outcome};
+#[allow(deprecated, reason = "it is released")]
 pub use compat::storage::Storage;
 pub use compat::texts::{BEING_IMPORTED, LATE_FORK, UNSETTLED_END};
 pub use compat::{replica, retention, split, subscriptions, tier};
@@ -56,5 +82,6 @@ pub use types::reference::{
     Boundary, Fetched, ForkOf, Inheritance, InheritancePage, Inherited, Probed, RETAINED_FOR_MS, Reference,
     ReferenceCursor, ReferencePage, RemoteRange, ResolvedOrigin, Retained,
 };
+pub use types::size_limits::Limits;
 pub use types::version::RulesVersion;
 pub use types::{command, compression};

@@ -1,5 +1,7 @@
 //! Random histories: eight groups give the same responses as one store.
 
+#![allow(deprecated, reason = "these tests use the released trait")]
+
 use weir_protocol::{DeleteFailure, HeadError, Run};
 use weir_storage::{MemoryStorage, Moment, Storage as _};
 

@@ -53,12 +53,7 @@ impl Reader {
         permit
             .acquire(LISTED_BYTES.saturating_mul(request.limit as u64))
             .await?;
-        let now = if request.with_expired {
-            // Nothing has expired by then.
-            Moment::default()
-        } else {
-            local.now(&self.host.context.time)
-        };
+        let now = local.now(&self.host.context.time);
         self.host
             .with_storage(&local, move |storage| {
                 Scope::Whole.guard(storage, || storage.list(&request, now))

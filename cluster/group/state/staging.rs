@@ -115,6 +115,7 @@ fn remove_if_exists(files: &dyn StoreFiles, path: &Path) -> io::Result<()> {
 }
 
 #[cfg(test)]
+#[allow(deprecated, reason = "it uses the released trait")]
 mod tests {
     use bytes::Bytes;
     use weir_consensus::raft::{Position, ReplicatedState as _, SnapshotSink, Staged};

@@ -1,5 +1,7 @@
 //! A snapshot from a program with newer rules is refused before it replaces the store.
 
+#![allow(deprecated, reason = "these tests use the released trait")]
+
 use std::sync::Arc;
 
 use bytes::Bytes;

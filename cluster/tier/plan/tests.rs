@@ -4,6 +4,8 @@
 //! it was made, as by a deposed leader. After every step, the bucket must have all that the index, the backups in progress and
 //! the children of splits need.
 
+#![allow(deprecated, reason = "these tests use the released trait")]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -5,8 +5,10 @@ use crate::failure::{
     AppendFailure, ClientLimit, CreateFailure, DeleteFailure, HeadFailure, Lack, ReadFailure, StreamFault,
     TOO_MANY_STREAMS, TrimFailure,
 };
+use crate::json::JsonError;
 use crate::precondition::WriteError;
 use crate::reason::{FaultReason, Mismatch};
+use crate::validity::InvalidWrite;
 
 impl From<StreamFault> for Fault {
     fn from(fault: StreamFault) -> Self {
@@ -141,6 +143,21 @@ impl From<StreamFault> for ListError {
 impl From<ListError> for StreamFault {
     fn from(ListError::Fault(fault): ListError) -> Self {
         fault.into()
+    }
+}
+
+/// The released errors have no variant for a caller's mistake. This is the one that says that a retry does not help.
+impl From<InvalidWrite> for Fault {
+    fn from(invalid: InvalidWrite) -> Self {
+        Self::Unsupported(match invalid {
+            InvalidWrite::Empty => "an append must have a message, unless it closes its stream",
+            InvalidWrite::SubOffsetWithoutOffset => "a fork with a sub-offset needs an offset",
+            InvalidWrite::Lifetime(_) => "a stream must expire before the year 10000",
+            InvalidWrite::Producer(_) => "a producer needs an id of 1 to 256 bytes, and numbers below 2^53",
+            InvalidWrite::Json(JsonError::Invalid(_)) => "each message of a JSON stream must be one JSON value",
+            InvalidWrite::Json(JsonError::TooDeep) => "a JSON message may be nested at most 500 levels deep",
+            InvalidWrite::Json(JsonError::TooLarge) => return Self::TooLarge,
+        })
     }
 }
 

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tokio::sync::broadcast;
 use weir_protocol::{
-    Described, HasFault, HeadFailure, ListPage, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamFault,
+    Described, Fault, HasFault, HeadFailure, ListPage, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamFault,
     StreamMetadata, StreamName,
 };
 
-use crate::contract::{Maintenance, Queries, Replication, Storage};
+use crate::contract::{Maintenance, Queries, Replication, Storage, WAKES_NOBODY};
 use crate::features::retention::usage::usage;
 use crate::features::tier::read::WithBlocks;
 use crate::rules;
@@ -49,6 +50,17 @@ pub trait Backend: Maintenance + Send + Sync + 'static {
     }
 
     #[doc(hidden)]
+    fn subscribe_to(&self, _name: &StreamName, _now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
+        Err(WAKES_NOBODY)
+    }
+
+    /// See [`Queries::streams_in_memory_bytes`].
+    #[doc(hidden)]
+    fn resident_bytes(&self) -> u64 {
+        0
+    }
+
+    #[doc(hidden)]
     fn as_replica(&self) -> Option<&dyn Replication> {
         None
     }
@@ -67,6 +79,10 @@ pub fn run(view: &dyn View, version: RulesVersion, batch: Batch) -> Result<(Appl
 impl<B: Backend> Storage for B {
     fn apply(&self, batch: Batch) -> Result<Applied, StorageError> {
         self.commit(batch)
+    }
+
+    fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
+        self.subscribe_to(name, now)
     }
 }
 
@@ -120,6 +136,10 @@ impl<B: Backend> Queries for B {
 
     fn rules(&self) -> Result<RulesVersion, StorageError> {
         self.committed_rules()
+    }
+
+    fn streams_in_memory_bytes(&self) -> u64 {
+        self.resident_bytes()
     }
 
     fn replica(&self) -> Option<&dyn Replication> {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
-use std::sync::{RwLock, RwLockReadGuard};
+use std::sync::{Arc, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 use weir_protocol::producer::ProducerState;
@@ -20,6 +20,11 @@ use crate::types::row::Row;
 use crate::types::version::RulesVersion;
 use crate::types::view::{Lookup, Mutations, View, VisitFork, VisitProducer, VisitRow, VisitStream};
 
+/// About what an item takes besides its key and its bytes, with its allocations and its part of the maps' nodes.
+const ROW_OVERHEAD_BYTES: u64 = 256;
+const STREAM_OVERHEAD_BYTES: u64 = 3072;
+const ENTRY_OVERHEAD_BYTES: u64 = 192;
+
 /// Streams in memory.
 #[derive(Debug, Default)]
 pub struct MemoryStorage {
@@ -31,6 +36,8 @@ struct Tables {
     meta: Meta,
     /// By stream id, then by position.
     rows: HashMap<u64, BTreeMap<u64, Row>>,
+    /// See [`Backend::resident_bytes`].
+    resident_bytes: u64,
 }
 
 impl MemoryStorage {
@@ -64,6 +71,10 @@ impl Backend for MemoryStorage {
     fn committed_rules(&self) -> Result<RulesVersion, StorageError> {
         Ok(self.tables()?.meta.rules)
     }
+
+    fn resident_bytes(&self) -> u64 {
+        self.tables().map_or(0, |tables| tables.resident_bytes)
+    }
 }
 
 impl Maintenance for MemoryStorage {
@@ -77,8 +88,7 @@ impl Maintenance for MemoryStorage {
 impl Tables {
     fn commit(&mut self, mut mutations: Mutations) {
         for (id, rows) in std::mem::take(&mut mutations.rows) {
-            let stream_rows = self.rows.entry(id).or_default();
-            stream_rows.extend(rows.into_iter().map(|row| (row.start, row)));
+            rows.into_iter().for_each(|row| self.insert_row(id, row));
         }
         for (id, range) in &mutations.freed {
             let rows = self.rows.entry(*id).or_default();
@@ -86,17 +96,80 @@ impl Tables {
                 .range(..range.end)
                 .rev()
                 .take_while(|(_, row)| row.end() > range.start);
-            let overlapping: Vec<Row> = overlapping.map(|(_, row)| row.clone()).collect();
-            for row in overlapping {
-                rows.remove(&row.start);
+            let overlapping: Vec<u64> = overlapping.map(|(start, _)| *start).collect();
+            let removed: Vec<Row> = overlapping.iter().filter_map(|start| rows.remove(start)).collect();
+            for row in removed {
+                self.resident_bytes -= row_bytes(&row);
                 let kept = row.as_ref().without(std::slice::from_ref(range));
-                rows.extend(kept.into_iter().map(|part| (part.start, part)));
+                kept.into_iter().for_each(|part| self.insert_row(*id, part));
             }
         }
         for id in &mutations.discarded {
-            self.rows.remove(id);
+            let rows = self.rows.remove(id).unwrap_or_default();
+            self.resident_bytes -= rows.values().map(row_bytes).sum::<u64>();
         }
+        let changed = Changed::by(&mutations);
+        self.resident_bytes -= changed.bytes_in(&self.meta);
         self.meta.commit(mutations);
+        self.resident_bytes += changed.bytes_in(&self.meta);
+    }
+
+    fn insert_row(&mut self, id: u64, mut row: Row) {
+        // The payload may be a part of a larger buffer, which it would keep.
+        row.payload = Bytes::copy_from_slice(&row.payload);
+        self.resident_bytes += row_bytes(&row);
+        let replaced = self.rows.entry(id).or_default().insert(row.start, row);
+        self.resident_bytes -= replaced.as_ref().map_or(0, row_bytes);
+    }
+}
+
+fn row_bytes(row: &Row) -> u64 {
+    // The allocator rounds up by an eighth on average.
+    row.memory_bytes() + row.memory_bytes() / 8 + ROW_OVERHEAD_BYTES
+}
+
+/// The keys of the records, producers and entries that a batch changes.
+struct Changed {
+    streams: Vec<StreamName>,
+    producers: Vec<(u64, Arc<str>)>,
+    discarded: Vec<u64>,
+    entries: Vec<String>,
+}
+
+impl Changed {
+    fn by(mutations: &Mutations) -> Self {
+        let producers = mutations.producers.keys();
+        Self {
+            streams: mutations.streams.iter().map(|(name, _)| name.clone()).collect(),
+            producers: producers
+                .filter(|(id, _)| !mutations.discarded.contains(id))
+                .cloned()
+                .collect(),
+            discarded: mutations.discarded.clone(),
+            entries: mutations.entries.keys().cloned().collect(),
+        }
+    }
+
+    /// The memory of those that exist.
+    fn bytes_in(&self, meta: &Meta) -> u64 {
+        let streams = self.streams.iter().filter(|name| meta.streams.contains_key(*name));
+        let stream_bytes = streams.map(|name| name.as_str().len() as u64 + STREAM_OVERHEAD_BYTES);
+        let changed = self
+            .producers
+            .iter()
+            .filter(|(id, producer)| meta.producer(*id, producer).is_some());
+        let discarded = self.discarded.iter().flat_map(|id| meta.producers(*id));
+        let producers = changed
+            .map(|(_, producer)| producer)
+            .chain(discarded.map(|(producer, _)| producer));
+        let entries = self
+            .entries
+            .iter()
+            .filter_map(|key| Some(key.len() + meta.entries.get(key)?.len()));
+        let other_bytes = producers.map(|producer| producer.len()).chain(entries);
+        stream_bytes
+            .chain(other_bytes.map(|bytes| bytes as u64 + ENTRY_OVERHEAD_BYTES))
+            .sum()
     }
 }
 

@@ -1,22 +1,17 @@
 //! Adds `subscribe` to any backend.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
 use tokio::sync::broadcast;
-use weir_protocol::{Fault, HasFault, StreamName, TailEvent};
+use weir_protocol::{Fault, StreamName, TailEvent};
 
 use super::Backend;
-use crate::contract::{Maintenance, Storage as _};
+use super::wrapper::wrap_backend;
+use crate::contract::Storage as _;
 use crate::types::command::{Applied, Batch};
-use crate::types::damage::{Damage, ScrubCursor, Scrubbed};
-use crate::types::erasure::Erasure;
 use crate::types::error::StorageError;
 use crate::types::moment::Moment;
-use crate::types::split::Ownership;
-use crate::types::version::RulesVersion;
-use crate::types::view::View;
 
 /// How many notifications a subscriber may be behind before it gets `Lagged`, which also means that there is more to read.
 const BACKLOG: usize = 16;
@@ -38,8 +33,7 @@ impl<B: Backend> Notifying<B> {
         }
     }
 
-    /// Returns a receiver that fires after each append or close, and ends when the stream is removed. `None` if the stream
-    /// does not exist. Subscribe before you read, so that you miss nothing.
+    /// See [`Storage::subscribe`](crate::contract::Storage::subscribe).
     pub fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
         let mut senders = self.senders();
         if !self.exists(name, now)? {
@@ -59,11 +53,7 @@ impl<B: Backend> Notifying<B> {
     }
 }
 
-impl<B: Backend> Backend for Notifying<B> {
-    fn view<T>(&self, read: impl FnOnce(&dyn View) -> Result<T, StorageError>) -> Result<T, StorageError> {
-        self.backend.view(read)
-    }
-
+wrap_backend!(Notifying {
     fn commit(&self, batch: Batch) -> Result<Applied, StorageError> {
         let mut senders = self.senders();
         let applied = self.backend.commit(batch)?;
@@ -77,49 +67,7 @@ impl<B: Backend> Backend for Notifying<B> {
         Ok(applied)
     }
 
-    fn committed_position(&self) -> Result<Option<Bytes>, StorageError> {
-        self.backend.committed_position()
+    fn subscribe_to(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
+        self.subscribe(name, now)
     }
-
-    fn committed_rules(&self) -> Result<RulesVersion, StorageError> {
-        self.backend.committed_rules()
-    }
-
-    fn committed_ownership(&self) -> Arc<Ownership> {
-        self.backend.committed_ownership()
-    }
-
-    fn serve<T, E: HasFault>(
-        &self,
-        stream: Option<&StreamName>,
-        read: impl FnOnce(&dyn View) -> Result<T, E>,
-    ) -> Result<T, E> {
-        self.backend.serve(stream, read)
-    }
-}
-
-impl<B: Backend> Maintenance for Notifying<B> {
-    fn checkpoint(&self) -> Result<(), StorageError> {
-        self.backend.checkpoint()
-    }
-
-    fn maintain(&self) -> Result<bool, StorageError> {
-        self.backend.maintain()
-    }
-
-    fn erase(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
-        self.backend.erase(erasure)
-    }
-
-    fn scrub(&self, cursor: &mut ScrubCursor, max_bytes: u64) -> Result<Scrubbed, StorageError> {
-        self.backend.scrub(cursor, max_bytes)
-    }
-
-    fn damage(&self) -> Option<Damage> {
-        self.backend.damage()
-    }
-
-    fn may_block(&self) -> bool {
-        self.backend.may_block()
-    }
-}
+});

@@ -1,13 +1,15 @@
 //! Released operations as commands, and replies as outcomes.
 
 use weir_protocol::import::Imported;
-use weir_protocol::{Appended, CreateError, Feature, Offset, Precondition, Unmet, Window, Written};
+use weir_protocol::validity::framed;
+use weir_protocol::{Appended, CreateError, Fault, Feature, Offset, Precondition, Unmet, Window, Written};
 
 use crate::compat::extended::{ExtendedBatch, ExtendedOp};
 use crate::compat::op::{Applied, Op, Outcome, REFUSED};
 use crate::contract::Storage;
 use crate::types::command::{self, Command, Refusal, Reply, Target, WriteReply};
 use crate::types::error::StorageError;
+use crate::types::moment::Moment;
 use crate::types::reference::Probed;
 use crate::types::version::RulesVersion;
 
@@ -19,6 +21,7 @@ pub(crate) fn apply_released(storage: &dyn Storage, released: ExtendedBatch) -> 
         applied: released.applied,
         durable: released.durable,
         is_divisible: released.is_divisible,
+        room: None,
     };
     let mut nestings = Vec::new();
     let mut upgraded = RulesVersion::FIRST;
@@ -33,20 +36,53 @@ pub(crate) fn apply_released(storage: &dyn Storage, released: ExtendedBatch) -> 
         if let Some(Command::Upgrade(upgrade)) = &command {
             upgraded = upgraded.max(upgrade.rules);
         }
-        nestings.push(command.is_some().then_some(nesting));
-        batch.commands.extend(command.map(|command| (at, command)));
+        let framed = command
+            .ok_or(UNSUPPORTED)
+            .and_then(|command| frame(storage, command, at));
+        nestings.push(framed.map(|command| {
+            batch.commands.push((at, command));
+            nesting
+        }));
     }
     let applied = storage.apply(batch)?;
     let mut replies = applied.replies.into_iter();
-    let outcome = |nesting: Option<Nesting>| match nesting {
-        Some(nesting) => replies.next().map(|reply| nesting.outcome(reply)),
-        None => Some(UNSUPPORTED),
+    let outcome = |nesting: Result<Nesting, Outcome>| match nesting {
+        Ok(nesting) => replies.next().map(|reply| nesting.outcome(reply)),
+        Err(refusal) => Some(refusal),
     };
     Ok(Applied {
         outcomes: nestings.into_iter().map_while(outcome).collect(),
         changes: applied.changes,
         has_work: applied.has_work,
     })
+}
+
+/// Frames the messages for a JSON stream. The error is the outcome of a command with a message that is no JSON value.
+fn frame(storage: &dyn Storage, mut command: Command, at: Moment) -> Result<Command, Outcome> {
+    let refuse_create = |invalid| Outcome::Create(Err(Fault::from(invalid).into()));
+    match &mut command {
+        Command::Create(create) => {
+            let request = &mut create.request;
+            let inherited = match (&request.content_type, &request.fork) {
+                (None, Some(fork)) if !request.payload.is_empty() => storage.describe(&fork.source, at).ok(),
+                _ => None,
+            };
+            let inherited = inherited.as_ref().map(|source| &source.content_type);
+            request.payload =
+                framed(request.content_type.as_ref().or(inherited), &request.payload).map_err(refuse_create)?;
+        }
+        Command::Append(append) => {
+            let request = &mut append.request;
+            let payload = framed(request.content_type.as_ref(), &request.payload);
+            request.payload = payload.map_err(|invalid| Outcome::Append(Err(Fault::from(invalid).into())))?;
+        }
+        Command::Import(import) => {
+            let part = &mut import.part;
+            part.payload = framed(Some(&part.content_type), &part.payload).map_err(refuse_create)?;
+        }
+        _ => {}
+    }
+    Ok(command)
 }
 
 /// What a flat command lacks of an operation. The methods that flatten return `None` if no rules support the nesting.

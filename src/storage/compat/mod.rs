@@ -14,6 +14,8 @@
 //! | `from_contract`, `to_contract` | adapters between the released traits and the contract |
 //! | `retention`, `split`, `subscriptions`, `tier` | the released paths of the features |
 
+#![allow(deprecated, reason = "these adapters implement the deprecated trait")]
+
 pub(crate) mod convert;
 pub(crate) mod deprecated;
 pub(crate) mod extended;

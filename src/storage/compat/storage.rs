@@ -20,6 +20,7 @@ use crate::types::moment::Moment;
 use crate::types::version::RulesVersion;
 
 /// The earlier form of [`crate::contract::Storage`], which has the guarantees. Every backend has both, so import only one.
+#[deprecated = "use weir_storage::contract::Storage, or weir_storage::prelude::*"]
 pub trait Storage: Send + Sync + 'static {
     // Streams.
 

@@ -3,12 +3,14 @@
 //! | file | contents |
 //! |---|---|
 //! | `storage` | [`Storage`]: the operations on streams |
+//! | `arguments` | what its creates and appends take |
 //! | `writes` | turns each of its writes into a command |
 //! | `queries` | [`Queries`]: the reads that Weir's own features need |
 //! | `maintenance` | [`Maintenance`]: the work that a store's owner schedules |
 //! | `replication` | [`Replication`] and its parts: what one of several replicas needs |
 //! | `export` | copies of a whole store |
 
+mod arguments;
 mod export;
 mod maintenance;
 mod queries;
@@ -16,6 +18,7 @@ mod replication;
 mod storage;
 mod writes;
 
+pub use self::arguments::{Messages, StreamConfig};
 pub use self::export::{Export, Import, ProducerTable};
 pub use self::maintenance::Maintenance;
 #[doc(hidden)]
@@ -24,5 +27,5 @@ pub use self::replication::PendingCheckpoint;
 #[doc(hidden)]
 pub use self::replication::{Caches, RemoteForks, Replication, Space, SplitViewer, Viewer};
 pub use self::storage::Storage;
+pub(crate) use self::storage::WAKES_NOBODY;
 pub(crate) use self::writes::expire_in_steps;
-pub use self::writes::{Messages, StreamConfig};

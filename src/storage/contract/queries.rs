@@ -57,6 +57,11 @@ pub trait Queries {
     /// The version of the rules that applies to the next command.
     fn rules(&self) -> Result<RulesVersion, StorageError>;
 
+    /// About how much memory the streams take, if that is the only place where the store has them.
+    fn streams_in_memory_bytes(&self) -> u64 {
+        0
+    }
+
     /// What a replica in a cluster needs besides. Only the redb backend has it.
     fn replica(&self) -> Option<&dyn Replication>;
 

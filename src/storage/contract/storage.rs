@@ -1,5 +1,6 @@
 //! The Storage contract.
 
+use tokio::sync::broadcast;
 use weir_protocol::{
     Append, AppendError, Appended, CreateError, Created, DeleteError, Described, Fault, ForkRequest, HeadError,
     ListError, ListPage, ListRequest, Offset, Payload, ProducerHeaders, ReadError, ReadFrom, ReadResult,
@@ -12,8 +13,11 @@ use crate::types::error::StorageError;
 use crate::types::moment::Moment;
 use crate::types::tier::Blocks;
 
-/// Persistent streams. Every [`Backend`](crate::backends::Backend) has these operations, and
-/// [`Notifying`](crate::backends::Notifying) adds `subscribe`.
+pub(crate) const WAKES_NOBODY: Fault =
+    Fault::Unsupported("this store wakes no readers: get it from Location::open, or wrap it in Notifying");
+
+/// Persistent streams. [`Location::open`](crate::backends::Location::open) returns one, and every
+/// [`Backend`](crate::backends::Backend) is one.
 ///
 /// Every backend guarantees:
 /// - A stream's offsets only grow, and the bytes before an offset never change.
@@ -23,7 +27,10 @@ use crate::types::tier::Blocks;
 /// - From its deadline on, an expired stream behaves as if it did not exist.
 /// - A deleted stream with forks is kept as a tombstone until its last fork is removed.
 ///
-/// Methods are synchronous and may block on the disk. Threads can share a store. Time is always an argument. Each write but
+/// A write that the server would refuse as malformed fails with [`Fault::Unsupported`], whose text says why, and changes nothing.
+///
+/// Methods are synchronous and may block on the disk. Threads can share a store. Time is always an argument, usually [`Moment::now`].
+/// Each write but
 /// `apply` raises the store to the newest version of the rules, which earlier releases then refuse to open.
 pub trait Storage: Queries + Maintenance + Send + Sync {
     /// Commits a batch of Weir's internal commands. One that is refused does not undo the others. Raft groups call this, and so
@@ -43,7 +50,7 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         data: Payload,
         at: Moment,
     ) -> Result<Created, CreateError> {
-        Ok(writes::create(self, name, config.into_create(data, None), at)?)
+        writes::create(self, name, config.into_create(data, None), at)
     }
 
     /// Creates a stream that inherits another one's messages, up to an offset or its tail. Unless `config` has a TTL or a
@@ -55,24 +62,20 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         config: StreamConfig,
         at: Moment,
     ) -> Result<Created, CreateError> {
-        Ok(writes::create(
-            self,
-            name,
-            config.into_create(Payload::empty(), Some(source)),
-            at,
-        )?)
+        writes::create(self, name, config.into_create(Payload::empty(), Some(source)), at)
     }
 
     /// Appends a message. Returns the offset at which it begins.
     fn append(&self, name: &StreamName, message: Messages, at: Moment) -> Result<Offset, AppendError> {
-        let bytes = message.payload.stored_bytes();
-        let end = self.batch_append(name, message, at)?;
+        let (appended, bytes) = writes::append(self, name, message.into_append(None), at)?;
+        let end = appended.next_offset;
         Ok(Offset::new(end.position().saturating_sub(bytes)).unwrap_or(end))
     }
 
     /// Appends all messages or none. Returns the offset after them.
     fn batch_append(&self, name: &StreamName, messages: Messages, at: Moment) -> Result<Offset, AppendError> {
-        Ok(writes::append(self, name, messages.into_append(None), at)?.next_offset)
+        let (appended, _) = writes::append(self, name, messages.into_append(None), at)?;
+        Ok(appended.next_offset)
     }
 
     /// Appends messages unless their producer has sent them before, is fenced, or has skipped a sequence number.
@@ -83,25 +86,26 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         producer: ProducerHeaders,
         at: Moment,
     ) -> Result<Appended, AppendError> {
-        Ok(writes::append(self, name, messages.into_append(Some(producer)), at)?)
+        Ok(writes::append(self, name, messages.into_append(Some(producer)), at)?.0)
     }
 
     /// Closes a stream. Closing a closed stream changes nothing.
     fn close_stream(&self, name: &StreamName, at: Moment) -> Result<(), AppendError> {
-        Ok(writes::append(self, name, Append::close(), at).map(drop)?)
+        writes::append(self, name, Append::close(), at).map(drop)
     }
 
-    /// Deletes a stream.
+    /// Deletes a stream, and frees its space for later writes. With forks, that happens when the last of them is removed.
     fn delete(&self, name: &StreamName, at: Moment) -> Result<(), DeleteError> {
         Ok(writes::delete(self, name, at)?)
     }
 
-    /// Removes every stream whose deadline has passed. Returns how many.
+    /// Removes every stream whose deadline has passed, and frees their space. Returns how many.
     fn cleanup_expired_streams(&self, at: Moment) -> Result<usize, StorageError> {
         writes::expire(self, at)
     }
 
-    /// Reads whole messages: at most `max_bytes`, but at least one if there is one. Only appends renew a TTL here.
+    /// Reads whole messages: at most `max_bytes`, but at least one if there is one. It renews a TTL, and a crash undoes at most
+    /// a sixteenth of that.
     fn read(
         &self,
         name: &StreamName,
@@ -109,7 +113,11 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         max_bytes: u64,
         now: Moment,
     ) -> Result<Described<ReadResult>, ReadError> {
-        Ok(self.read_tiered(name, from, max_bytes, now, &Blocks::default())?)
+        let mut read = self.read_tiered(name, from, max_bytes, now, &Blocks::default())?;
+        if read.ttl_deadline.is_some() {
+            read.ttl_deadline = writes::renew(self, name, now).or(read.ttl_deadline);
+        }
+        Ok(read)
     }
 
     /// Returns a stream's metadata.
@@ -123,6 +131,13 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
             Err(HeadError::Fault(fault)) => Err(fault),
             head => Ok(head.is_ok()),
         }
+    }
+
+    /// Returns a receiver that fires after each append or close, and ends when the stream is removed. `None` if the stream
+    /// does not exist. Subscribe before you read, so that you miss nothing. It fails on a backend that is not wrapped in
+    /// [`Notifying`](crate::backends::Notifying).
+    fn subscribe(&self, _name: &StreamName, _now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
+        Err(WAKES_NOBODY)
     }
 
     /// One page of the streams, ordered by name.

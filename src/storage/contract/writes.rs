@@ -1,10 +1,12 @@
 //! Turns each write of [`Storage`] into a command.
 //!
-//! A program gets what a client of an upgraded node gets: its input is checked first, and the newest rules apply.
+//! A program gets what a client of an upgraded node gets: its input is checked first, and the newest rules apply. A node also sweeps
+//! expired streams and frees space by itself, so these functions do that where it matters.
 
+use weir_protocol::validity::{InvalidWrite, framed, prior_failure};
 use weir_protocol::{
-    Append, AppendFailure, Appended, ContentType, Create, CreateFailure, Created, DeleteFailure, ForkRequest, Lifetime,
-    Payload, ProducerHeaders, StreamFault, StreamName, StreamSeq, WriteResult, json,
+    Append, AppendError, AppendFailure, Appended, Create, CreateError, CreateFailure, Created, DeleteFailure, Fault,
+    HeadFailure, Lifetime, StreamFault, StreamName, Timestamp, WriteResult,
 };
 
 use super::Storage;
@@ -16,125 +18,111 @@ use crate::types::version::RulesVersion;
 /// How many streams one command of [`expire_in_steps`] examines.
 const EXPIRED_PER_COMMAND: usize = 1000;
 
-/// What a stream is created with. With the default, a fork has its source's type and lifetime.
-#[derive(Debug, Clone, Default)]
-#[non_exhaustive]
-pub struct StreamConfig {
-    /// The type of its messages.
-    pub content_type: Option<ContentType>,
-    /// When it expires.
-    pub lifetime: Lifetime,
-    /// Whether it is closed from the start.
-    pub closed: bool,
-}
-
-impl StreamConfig {
-    /// An open stream without a lifetime of its own. It expires only if it is the fork of one that does.
-    #[must_use]
-    pub fn new(content_type: ContentType) -> Self {
-        Self {
-            content_type: Some(content_type),
-            ..Self::default()
-        }
-    }
-
-    pub(super) fn into_create(self, payload: Payload, fork: Option<ForkRequest>) -> Create {
-        Create {
-            content_type: self.content_type,
-            lifetime: self.lifetime,
-            payload,
-            closed: self.closed,
-            fork,
-        }
-    }
-}
-
-/// The messages of one append.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct Messages {
-    /// Must match the stream's.
-    pub content_type: ContentType,
-    /// The messages. Those of a JSON stream must come from [`weir_protocol::json`].
-    pub payload: Payload,
-    /// Must be greater than the last one that the stream has accepted.
-    pub stream_seq: Option<StreamSeq>,
-    /// Whether the stream is closed after them.
-    pub close: bool,
-}
-
-impl Messages {
-    /// Messages that leave the stream open.
-    #[must_use]
-    pub fn new(content_type: ContentType, payload: Payload) -> Self {
-        Self {
-            content_type,
-            payload,
-            stream_seq: None,
-            close: false,
-        }
-    }
-
-    pub(super) fn into_append(self, producer: Option<ProducerHeaders>) -> Append {
-        Append {
-            content_type: Some(self.content_type),
-            payload: self.payload,
-            close: self.close,
-            stream_seq: self.stream_seq,
-            producer,
-        }
-    }
-}
+/// A read waits for the disk at most so often within its stream's TTL.
+const DURABLE_RENEWALS_PER_TTL: u64 = 16;
 
 pub(super) fn create(
     storage: &(impl Storage + ?Sized),
     name: &StreamName,
-    create: Create,
+    mut create: Create,
     at: Moment,
-) -> Result<Created, CreateFailure> {
-    check_framing(create.content_type.as_ref(), &create.payload)?;
-    write(storage, command::Create::new(name.clone(), create), at)
+) -> Result<Created, CreateError> {
+    create.check().map_err(Fault::from)?;
+    create.payload = framed(create.content_type.as_ref(), &create.payload).map_err(Fault::from)?;
+    // The rules would confirm an expired stream with the same deadline, as they allow for a wrong clock.
+    if matches!(create.lifetime, Lifetime::ExpiresAt(deadline) if deadline <= at.wall) {
+        expire(storage, at).map_err(Fault::from)?;
+    }
+    let lacks_room = |error: &CreateFailure| matches!(error, CreateFailure::Fault(fault) if is_full(fault));
+    Ok(write_or_sweep(
+        storage,
+        command::Create::new(name.clone(), create),
+        at,
+        lacks_room,
+    )?)
 }
 
+/// Also returns the stored size of the messages.
 pub(super) fn append(
     storage: &(impl Storage + ?Sized),
     name: &StreamName,
-    append: Append,
+    mut append: Append,
     at: Moment,
-) -> Result<Appended, AppendFailure> {
-    check_framing(append.content_type.as_ref(), &append.payload)?;
+) -> Result<(Appended, u64), AppendError> {
     if let Some(producer) = &append.producer {
-        // Its fields are public, and the stored forms rely on its limits.
         producer
             .check()
-            .map_err(|error| StreamFault::Storage(error.to_string()))?;
+            .map_err(|error| Fault::from(InvalidWrite::Producer(error)))?;
     }
-    write(storage, command::Append::new(name.clone(), append), at)
+    let payload = append
+        .check_content()
+        .and_then(|()| framed(append.content_type.as_ref(), &append.payload));
+    append.payload = payload.map_err(|invalid| preferred_error(storage, name, &append, invalid, at))?;
+    let bytes = append.payload.stored_bytes();
+    let lacks_room = |error: &AppendFailure| matches!(error, AppendFailure::Fault(fault) if is_full(fault));
+    let appended = write_or_sweep(storage, command::Append::new(name.clone(), append), at, lacks_room)?;
+    Ok((appended, bytes))
 }
 
-/// The rules take a payload as it is, and readers could not parse a JSON stream after a wrong one.
-fn check_framing(content_type: Option<&ContentType>, payload: &Payload) -> Result<(), StreamFault> {
-    if payload.is_empty() || !content_type.is_some_and(ContentType::is_json) {
-        return Ok(());
-    }
-    let array = json::array(vec![payload.bytes().clone()]).concat();
-    if json::split(&array.into()).is_ok_and(|split| split == *payload) {
-        return Ok(());
-    }
-    let cause = "the messages of a JSON stream must come from weir_protocol::json::split";
-    Err(StreamFault::Storage(cause.to_owned()))
+/// What is wrong with the stream comes before what is wrong with the messages.
+fn preferred_error(
+    storage: &(impl Storage + ?Sized),
+    name: &StreamName,
+    append: &Append,
+    invalid: InvalidWrite,
+    at: Moment,
+) -> AppendError {
+    let prior = match storage.describe(name, at) {
+        Ok(stream) => prior_failure(&stream, append.content_type.as_ref()),
+        Err(HeadFailure::NotFound) => Some(AppendFailure::NotFound),
+        Err(HeadFailure::Gone) => Some(AppendFailure::Gone),
+        Err(HeadFailure::Fault(fault)) => Some(fault.into()),
+    };
+    prior.map_or_else(|| Fault::from(invalid).into(), AppendError::from)
 }
 
 pub(super) fn delete(storage: &(impl Storage + ?Sized), name: &StreamName, at: Moment) -> Result<(), DeleteFailure> {
-    write(storage, command::Delete::new(name.clone()), at)
+    write(storage, command::Delete::new(name.clone()), at)?;
+    free_space(storage);
+    Ok(())
+}
+
+/// Renews a TTL after a read, and returns the new deadline. A store that takes no writes can still be read.
+pub(super) fn renew(storage: &(impl Storage + ?Sized), name: &StreamName, at: Moment) -> Option<Timestamp> {
+    let stream = storage.describe(name, at).ok()?;
+    let (Lifetime::Ttl(seconds), Some(before)) = (stream.lifetime, stream.expires_at) else {
+        return None;
+    };
+    let after = at.wall.plus_seconds(seconds).max(before);
+    let step_ms = (seconds.saturating_mul(1000) / DURABLE_RENEWALS_PER_TTL).max(1);
+    let mut batch = Batch::of([command::Touch::new(name.clone())], at);
+    batch.durable = before.as_millis() / step_ms != after.as_millis() / step_ms;
+    let renewed = storage.apply(batch);
+    renewed
+        .inspect_err(|error| tracing::warn!(%error, "a read cannot renew its stream's TTL"))
+        .ok()?;
+    Some(after)
 }
 
 pub(super) fn expire(storage: &(impl Storage + ?Sized), at: Moment) -> Result<usize, StorageError> {
-    expire_in_steps(|limit| match apply(storage, command::Expire::new(at, limit), at)? {
+    let removed = expire_in_steps(|limit| match apply(storage, command::Expire::new(at, limit), at)? {
         Reply::Expire(expired) => Ok(expired),
         // A split has paused expiry.
         _ => Ok(Expired::default()),
-    })
+    })?;
+    if removed > 0 {
+        free_space(storage);
+    }
+    Ok(removed)
+}
+
+/// The removal is durable already, so it must not be reported as failed. A store that has failed says so at its next write.
+fn free_space(storage: &(impl Storage + ?Sized)) {
+    while storage
+        .maintain()
+        .inspect_err(|error| tracing::warn!(%error, "space cannot be freed"))
+        == Ok(true)
+    {}
 }
 
 /// Repeats `step`, which examines up to so many streams, until none is left. Returns how many it has removed.
@@ -146,6 +134,28 @@ pub(crate) fn expire_in_steps(step: impl Fn(usize) -> Result<Expired, StorageErr
         if !expired.more {
             return Ok(removed);
         }
+    }
+}
+
+fn is_full(fault: &StreamFault) -> bool {
+    matches!(fault, StreamFault::QuotaExceeded { .. } | StreamFault::StorageFull)
+}
+
+/// Expired streams behave as if they did not exist, so they must not take the room of a write.
+fn write_or_sweep<T, E: From<StreamFault>, O>(
+    storage: &(impl Storage + ?Sized),
+    operation: O,
+    at: Moment,
+    lacks_room: impl Fn(&E) -> bool,
+) -> Result<T, E>
+where
+    O: Clone + Operation<Output = WriteResult<T, E>>,
+{
+    match write(storage, operation.clone(), at) {
+        Err(error) if lacks_room(&error) && expire(storage, at).is_ok_and(|removed| removed > 0) => {
+            write(storage, operation, at)
+        }
+        result => result,
     }
 }
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use weir_protocol::invariant::Violation;
 use weir_protocol::producer::ProducerState;
-use weir_protocol::{Feature, Payload, StreamName, TailEvent, Timestamp};
+use weir_protocol::{Feature, Payload, StreamFault, StreamName, TailEvent, Timestamp};
 
 use crate::types::command::Change;
 use crate::types::damage::continue_if;
@@ -24,6 +24,7 @@ use crate::types::moment::Moment;
 use crate::types::record::{StreamRecord, due_ranges};
 use crate::types::reference::{ForkKey, Reference};
 use crate::types::row::{Packer, Row};
+use crate::types::size_limits::Room;
 use crate::types::split::Ownership;
 use crate::types::tier::Recalled;
 use crate::types::version::RulesVersion;
@@ -57,6 +58,8 @@ pub(crate) struct Overlay<'a> {
     changes: Vec<Change>,
     /// The first change that has broken an invariant. Nothing is committed then.
     violation: Option<Violation>,
+    /// Follows each change of a record, if the store has limits.
+    pub(crate) room: Option<Room>,
 }
 
 struct OverlayRecord {
@@ -87,6 +90,7 @@ impl<'a> Overlay<'a> {
             cascade_left: MAX_CASCADE,
             changes: Vec::new(),
             violation: None,
+            room: None,
         }
     }
 
@@ -141,6 +145,7 @@ impl<'a> Overlay<'a> {
 
     /// Stores a record, after the payload by which it has grown. It is compared with the one that the batch has loaded.
     pub(crate) fn put_stream(&mut self, name: &StreamName, record: StreamRecord) {
+        self.count_change(name, Some(&record));
         let loaded = self.streams.get_mut(name);
         let before = loaded.as_ref().and_then(|loaded| loaded.record.as_deref());
         let last_part = self.appended.get(&record.id).and_then(|parts| parts.last());
@@ -175,6 +180,7 @@ impl<'a> Overlay<'a> {
 
     /// Removes a stream: its record, its entry in the expiry index, its rows and producers.
     pub(crate) fn remove_stream(&mut self, name: &StreamName, record: &StreamRecord) {
+        self.count_change(name, None);
         self.set_deadline(name, record.indexed_deadline, None);
         self.appended.remove(&record.id);
         self.producers.retain(|(id, _), _| *id != record.id);
@@ -184,6 +190,25 @@ impl<'a> Overlay<'a> {
             changed: true,
         };
         self.streams.insert(name.clone(), cached);
+    }
+
+    /// Fails if the store's limits keep a stream from growing. The batch must have loaded it, unless it is new.
+    pub(crate) fn check_room(&self, name: &StreamName, added_bytes: u64) -> Result<(), StreamFault> {
+        self.room
+            .map_or(Ok(()), |room| room.check(name, self.stored_bytes(name), added_bytes))
+    }
+
+    fn count_change(&mut self, name: &StreamName, after: Option<&StreamRecord>) {
+        if let Some(room) = self.room {
+            let of_others = room.stored_bytes.saturating_sub(self.stored_bytes(name));
+            let stored_bytes = of_others + after.map_or(0, StreamRecord::stored_bytes);
+            self.room = Some(Room { stored_bytes, ..room });
+        }
+    }
+
+    fn stored_bytes(&self, name: &StreamName) -> u64 {
+        let record = self.streams.get(name).and_then(|loaded| loaded.record.as_deref());
+        record.map_or(0, StreamRecord::stored_bytes)
     }
 
     pub(crate) fn append(&mut self, id: u64, start: u64, payload: Payload) {

@@ -86,6 +86,8 @@ fn append(
         }
         record.last_stream_seq = Some(seq.as_str().to_owned());
     }
+    let room = overlay.check_room(name, append.payload.stored_bytes());
+    room.map_err(|fault| Stop::Refused(fault.into()))?;
     let start = Breach::AppendAtBase.instead(record.tail, || record.base);
     record.tail = start
         .checked_add(append.payload.stored_bytes())

@@ -110,6 +110,8 @@ fn create(
             fork: None,
         },
     };
+    let room = overlay.check_room(name, create.payload.stored_bytes());
+    room.map_err(|fault| Stop::Refused(fault.into()))?;
     let too_long = Stop::Refused(CreateFailure::TooLong);
     let tail = origin.base.checked_add(create.payload.stored_bytes()).ok_or(too_long)?;
     let mut record = StreamRecord {

@@ -1,7 +1,7 @@
 //! Removes expired streams (protocol section 5.1), closes those whose writer is gone, and ends idle imports.
 
 use weir_mutant::Mutant;
-use weir_protocol::{Feature, TailEvent, Timestamp};
+use weir_protocol::{Feature, TailEvent};
 
 use crate::overlay::Overlay;
 use crate::rules::delete::{make_tombstone, remove};
@@ -22,7 +22,7 @@ pub(crate) fn expire(
     limit: usize,
     at: Moment,
 ) -> Result<Expired, StorageError> {
-    let cutoff = weir_mutant::instead(Mutant::ExpireByLocalClock, cutoff, local_clock);
+    let cutoff = weir_mutant::instead(Mutant::ExpireByLocalClock, cutoff, Moment::now);
     let mut latest_cutoff = cutoff;
     if overlay.rules().has(Feature::ExpiryByLife) {
         latest_cutoff.wall = latest_cutoff.wall.max(at.wall);
@@ -83,10 +83,4 @@ pub(crate) fn expire(
         expired.more = false;
     }
     Ok(expired)
-}
-
-/// This machine's clock, which no rule may read. Only a planted bug does.
-fn local_clock() -> Moment {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    Timestamp::from_millis(now.map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or(u64::MAX))).into()
 }

@@ -55,7 +55,11 @@ fn add_part(
     let Some(end) = part.offset.checked_add(part.payload.stored_bytes()) else {
         return refuse(CreateFailure::TooLong);
     };
-    let mut record = match overlay.load(name)? {
+    let stored = overlay.load(name)?;
+    if let Err(fault) = overlay.check_room(name, part.payload.stored_bytes()) {
+        return refuse(fault.into());
+    }
+    let mut record = match stored {
         Some(record) if is_importing(&record, &part, at) => {
             check_content_type(&record, &part)?;
             record

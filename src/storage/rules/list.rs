@@ -18,6 +18,8 @@ pub(crate) fn list(
     request: &ListRequest,
     now: Moment,
 ) -> Result<ListPage, StreamFault> {
+    // Nothing has expired at the first moment.
+    let now = if request.with_expired { Moment::default() } else { now };
     let mut page = ListPage::default();
     rows.streams(&request.prefix, request.after.as_deref(), &mut |name, record| {
         if !record.is_visible(now) || !ownership.owns(name.as_str()) {

@@ -94,6 +94,7 @@ pub(crate) fn run_part(
     batch: &mut Batch,
 ) -> Result<(Applied, Mutations), StorageError> {
     let mut overlay = Overlay::new(view, rules, ownership);
+    overlay.room = batch.room;
     let mut replies = Vec::with_capacity(batch.commands.len());
     let mut commands = std::mem::take(&mut batch.commands).into_iter();
     for (at, command) in commands.by_ref() {
@@ -107,6 +108,7 @@ pub(crate) fn run_part(
         }
     }
     batch.commands.extend(commands);
+    batch.room = overlay.room;
     let (mut mutations, changes): (Mutations, Vec<Change>) = overlay.finish()?;
     if batch.commands.is_empty() {
         mutations.applied = batch.applied.take();
@@ -119,6 +121,7 @@ pub(crate) fn run_part(
         replies,
         changes,
         has_work,
+        room: batch.room,
     };
     Ok((applied, mutations))
 }

@@ -5,6 +5,7 @@
 //! | `example` | the three backends as a library |
 //! | `example_backend` | a fourth backend |
 //! | `contract` | each operation of the contract |
+//! | `library` | what a program gets: limits, refusals, renewals and the first program |
 //! | `released`, `released_example` | programs that use the released trait `Storage` |
 //! | `nesting` | released operations that wrap each other |
 //! | `create`, `append`, `producers`, `deletes`, `expiry`, `writer_timeouts`, `forks`, `imports` | writes, with every backend |
@@ -33,6 +34,7 @@
 //! | `support`, `counted` | helpers; files that count reads and writes |
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+#![allow(deprecated, reason = "most tests go through the released trait")]
 
 mod append;
 mod applications;
@@ -54,6 +56,7 @@ mod healthy;
 mod imports;
 mod indexed_links;
 mod keeping;
+mod library;
 mod lists;
 mod lost_wakes;
 mod many_links;

@@ -1,5 +1,7 @@
 //! Errors of a backend.
 
+use std::path::Path;
+
 use thiserror::Error;
 use weir_protocol::invariant::Violation;
 use weir_protocol::{Offset, StreamFault};
@@ -60,6 +62,16 @@ impl StorageError {
         match self {
             Self::Failed(cause) => Violation::decode(cause),
             _ => None,
+        }
+    }
+
+    /// The same error of a store that cannot be opened, with its path.
+    pub(crate) fn at(self, path: &Path) -> Self {
+        let path = path.display();
+        match self {
+            Self::Io(cause) => Self::Io(format!("{path}: {cause}")),
+            Self::Damaged(cause) => Self::Damaged(format!("{path}: {cause}")),
+            other => other,
         }
     }
 

@@ -11,6 +11,7 @@
 //! | `error` | errors of a backend |
 //! | `history` | what a stream's record keeps for retention: earliest offset, freed ranges, times of writes |
 //! | `limits` | sizes that are not configurable |
+//! | `size_limits` | limits on the size of a store and of its streams |
 //! | `memtable_budget` | the memory that the memtables of several stores share |
 //! | `moment` | time on two clocks: wall clock for instants, steady clock for durations |
 //! | `ranges` | sets of positions |
@@ -40,6 +41,7 @@ pub(crate) mod record;
 pub(crate) mod reference;
 pub(crate) mod retention;
 pub(crate) mod row;
+pub(crate) mod size_limits;
 pub(crate) mod slots;
 pub(crate) mod split;
 pub(crate) mod tier;

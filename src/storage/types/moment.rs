@@ -4,6 +4,7 @@
 //! store's owner ran, and never runs backwards. Durations use it, so that a wrong wall clock cannot change them.
 
 use std::fmt;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use weir_protocol::Timestamp;
 
@@ -20,6 +21,14 @@ pub struct Moment {
 }
 
 impl Moment {
+    /// The system's time of day, on both clocks. So a TTL also runs while the program does not, and a clock that is set ahead
+    /// shortens it.
+    #[must_use]
+    pub fn now() -> Self {
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Timestamp::from_millis(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)).into()
+    }
+
     /// Converts a time on the steady clock to the wall clock, assuming that both run alike from this moment.
     #[must_use]
     pub(crate) fn wall_at(self, steady: Timestamp) -> Timestamp {

@@ -1,5 +1,7 @@
 //! Recovery of the file backend from damaged files.
 
+#![allow(deprecated, reason = "these tests use the released trait")]
+
 mod damage;
 mod input;
 mod layout;

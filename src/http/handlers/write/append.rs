@@ -7,9 +7,9 @@ use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use weir_budget::Reservation;
 use weir_protocol::service::WriteOptions;
+use weir_protocol::validity::prior_failure;
 use weir_protocol::{
-    Append, AppendFailure, Appended, Consistency, ContentType, Offset, Payload, ProducerHeaders, StreamName, StreamSeq,
-    headers,
+    Append, Appended, Consistency, ContentType, Offset, Payload, ProducerHeaders, StreamName, StreamSeq, headers,
 };
 
 use super::{framing, retention, trim, writer_timeout};
@@ -93,7 +93,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
                 "a request with Weir-Snapshot must have the snapshot in its body",
             ));
         }
-        if !append.close && !is_keep_alive {
+        if !is_keep_alive && append.check_content().is_err() {
             let problem = Problem::new(
                 Code::EmptyBody,
                 "only a request with Stream-Closed: true may have no body",
@@ -176,17 +176,9 @@ async fn preferred_error(app: &App, name: &StreamName, headers: &HeaderMap, prob
         Ok(stream) => stream,
         Err(error) => return error.into(),
     };
-    if stream.closed {
-        let next_offset = stream.next_offset;
-        return AppendFailure::Closed { next_offset }.into();
-    }
     let given = request::header(headers, "content-type").ok().flatten();
-    match given.and_then(|text| ContentType::parse(text).ok()) {
-        Some(given) if !given.same_media_type(&stream.content_type) => {
-            AppendFailure::ContentTypeMismatch(stream.value.content_type).into()
-        }
-        _ => problem,
-    }
+    let given = given.and_then(|text| ContentType::parse(text).ok());
+    prior_failure(&stream, given.as_ref()).map_or(problem, Problem::from)
 }
 
 /// Where an append with a body ends if it is stored at its expected offset.

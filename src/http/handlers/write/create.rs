@@ -134,14 +134,14 @@ fn parse_fork(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<Optio
     };
     let offset = offset.map(parse_fork_offset).transpose()?;
     let sub_offset = sub_offset.map_or(Ok(0), parse_sub_offset)?;
-    if sub_offset > 0 && offset.is_none() {
-        return Err(invalid("Stream-Fork-Sub-Offset above 0 needs Stream-Fork-Offset"));
-    }
-    Ok(Some(ForkRequest {
+    let fork = ForkRequest {
         source: parse_source(app, name, source)?,
         offset,
         sub_offset,
-    }))
+    };
+    fork.check()
+        .map_err(|_| invalid("Stream-Fork-Sub-Offset above 0 needs Stream-Fork-Offset"))?;
+    Ok(Some(fork))
 }
 
 /// Parses the source's URL path as clients know it, or its path below the stream root.

@@ -30,7 +30,7 @@ mod tests;
 mod writer;
 
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, RwLock};
 
 use bytes::Bytes;
@@ -75,7 +75,10 @@ impl FileStorage {
     /// [`StorageError`] when the directory cannot be read and written, is in use by another process, or is damaged; the
     /// message names the file and the byte.
     pub fn open(options: &FileOptions) -> Result<Self, StorageError> {
-        let dir = &options.dir;
+        Self::open_in(&options.dir).map_err(|error| error.at(&options.dir))
+    }
+
+    fn open_in(dir: &Path) -> Result<Self, StorageError> {
         std::fs::create_dir_all(dir)?;
         let lock = lock(dir)?;
         let files = Files::open(dir)?;

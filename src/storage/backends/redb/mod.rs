@@ -114,7 +114,7 @@ impl RedbStorage {
     /// # Errors
     /// [`StorageError`] when the file cannot be opened, is in use by another process, or has another layout.
     pub fn open(options: &RedbOptions) -> Result<Self, StorageError> {
-        Self::open_in(options, Arc::new(RealFiles))
+        Self::open_in(options, Arc::new(RealFiles)).map_err(|error| error.at(&options.path))
     }
 
     /// Like [`RedbStorage::open`], but with other files than the operating system's.
@@ -290,6 +290,7 @@ impl Backend for RedbStorage {
                 applied.replies.extend(part.replies);
                 applied.changes.extend(part.changes);
                 applied.has_work |= part.has_work;
+                applied.room = part.room;
             }
             // Even if a batch changes nothing, its outcomes may depend on earlier batches that are not durable yet.
             if is_durable && writer.is_dirty {

@@ -295,6 +295,7 @@ fn divisible_batch_records_its_position_with_last_part() {
         (Timestamp::from_millis(1).into(), op.into())
     };
     let mut batch = Batch {
+        room: None,
         commands: (0..6).map(create).collect(),
         applied: Some("position".into()),
         is_divisible: true,

@@ -5,6 +5,7 @@ use weir_protocol::{StreamName, TailEvent};
 
 use super::{Command, Reply};
 use crate::types::moment::Moment;
+use crate::types::size_limits::Room;
 
 /// Commands that are applied in order, in one transaction.
 #[derive(Debug, Clone, Default)]
@@ -22,6 +23,8 @@ pub struct Batch {
     /// Whether readers may see the first commands before the last, so that the batch's changes need not fit into memory at once.
     /// Checkpoints and exports still have all of it or nothing.
     pub is_divisible: bool,
+    /// Present if the store has limits.
+    pub(crate) room: Option<Room>,
 }
 
 impl Batch {
@@ -45,6 +48,8 @@ pub struct Applied {
     pub changes: Vec<Change>,
     /// Whether the batch queued work for subscriptions.
     pub has_work: bool,
+    /// What is left of [`Batch::room`].
+    pub(crate) room: Option<Room>,
 }
 
 /// A stream has a new tail, or is gone.

@@ -1,0 +1,79 @@
+//! What is wrong with a write, whatever is stored. The front end and the library both check this before the rules see it. This
+//! module is internal to Weir's crates.
+
+use crate::failure::AppendFailure;
+use crate::json::{self, JsonError};
+use crate::lifetime::LifetimeError;
+use crate::producer::ProducerHeadersError;
+use crate::{Append, ContentType, Create, ForkRequest, Lifetime, Payload, StreamMetadata};
+
+/// A mistake of the caller.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum InvalidWrite {
+    /// An append has no message, and does not close its stream.
+    Empty,
+    /// A fork has a sub-offset, but no offset.
+    SubOffsetWithoutOffset,
+    /// See [`LifetimeError`].
+    Lifetime(LifetimeError),
+    /// See [`ProducerHeadersError`].
+    Producer(ProducerHeadersError),
+    /// See [`JsonError`].
+    Json(JsonError),
+}
+
+impl Append {
+    /// Fails unless it has a message, or closes its stream. A keep-alive needs neither.
+    #[doc(hidden)]
+    pub fn check_content(&self) -> Result<(), InvalidWrite> {
+        if self.payload.is_empty() && !self.close {
+            Err(InvalidWrite::Empty)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl Create {
+    /// Checks its lifetime and its origin.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), InvalidWrite> {
+        if matches!(self.lifetime, Lifetime::ExpiresAt(at) if !at.fits_rfc3339()) {
+            return Err(InvalidWrite::Lifetime(LifetimeError::ExpiresAt));
+        }
+        self.fork.as_ref().map_or(Ok(()), ForkRequest::check)
+    }
+}
+
+impl ForkRequest {
+    /// Fails if it has a sub-offset, but no offset.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), InvalidWrite> {
+        if self.sub_offset > 0 && self.offset.is_none() {
+            Err(InvalidWrite::SubOffsetWithoutOffset)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// The messages as a stream of this type stores them. The rules take a payload as it is, and readers could not parse a JSON stream
+/// after a wrong one.
+pub fn framed(content_type: Option<&ContentType>, payload: &Payload) -> Result<Payload, InvalidWrite> {
+    if content_type.is_some_and(ContentType::is_json) {
+        json::frame(payload).map_err(InvalidWrite::Json)
+    } else {
+        Ok(payload.clone())
+    }
+}
+
+/// The error that comes before that of an invalid body (protocol section 5.2), if the stream has one for this append.
+#[must_use]
+pub fn prior_failure(stream: &StreamMetadata, content_type: Option<&ContentType>) -> Option<AppendFailure> {
+    if stream.closed {
+        let next_offset = stream.next_offset;
+        return Some(AppendFailure::Closed { next_offset });
+    }
+    let is_mismatch = content_type.is_some_and(|given| !given.same_media_type(&stream.content_type));
+    is_mismatch.then(|| AppendFailure::ContentTypeMismatch(stream.content_type.clone()))
+}

@@ -1,0 +1,58 @@
+//! Limits on the size of a store and of its streams.
+
+use weir_protocol::{StreamFault, StreamName};
+
+/// How many bytes of messages a store takes. The default has no limits.
+///
+/// A stream counts with its own messages: without those that it has inherited, and with those that it keeps only for its forks. A
+/// JSON message has one more byte. A write beyond a limit is refused whole, with [`Fault::QuotaExceeded`](weir_protocol::Fault). Its
+/// `prefix` is the stream's name, or `/` for the total.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Limits {
+    /// The limit for all streams together.
+    pub total_bytes: Option<u64>,
+    /// The limit for each stream.
+    pub stream_bytes: Option<u64>,
+}
+
+impl Limits {
+    /// Limits for all streams together, and for each.
+    #[must_use]
+    pub fn new(total_bytes: u64, stream_bytes: u64) -> Self {
+        Self {
+            total_bytes: Some(total_bytes),
+            stream_bytes: Some(stream_bytes),
+        }
+    }
+}
+
+/// A store's limits, and how much of them it uses. A batch brings it along, as the rules read no configuration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Room {
+    pub(crate) limits: Limits,
+    pub(crate) stored_bytes: u64,
+}
+
+impl Room {
+    /// Fails unless a stream of `stream_bytes` may grow by `added_bytes`. A store beyond its limits still takes a close.
+    pub(crate) fn check(self, name: &StreamName, stream_bytes: u64, added_bytes: u64) -> Result<(), StreamFault> {
+        let uses = [
+            (name.as_str(), self.limits.stream_bytes, stream_bytes),
+            ("/", self.limits.total_bytes, self.stored_bytes),
+        ];
+        for (prefix, limit, used_bytes) in uses {
+            if let Some(limit) = limit
+                && added_bytes > limit.saturating_sub(used_bytes)
+            {
+                let prefix = prefix.to_owned();
+                return Err(StreamFault::QuotaExceeded {
+                    prefix,
+                    limit,
+                    unit: "bytes",
+                });
+            }
+        }
+        Ok(())
+    }
+}
