@@ -27,11 +27,11 @@ const MAX_READY: usize = 8;
 const MAX_POLLS: usize = 64;
 
 thread_local! {
-    static CHAIN: RefCell<Chain> = const { RefCell::new(Chain { runtime: None, ready: VecDeque::new() }) };
+    static CHAIN: RefCell<TaskChain> = const { RefCell::new(TaskChain { runtime: None, ready: VecDeque::new() }) };
 }
 
 /// The chain of one thread.
-struct Chain {
+struct TaskChain {
     /// Set while it runs. A simulation has many runtimes on one thread.
     runtime: Option<runtime::Id>,
     ready: VecDeque<Arc<Task>>,
@@ -158,7 +158,7 @@ impl Task {
     }
 
     fn schedule(self: &Arc<Self>) {
-        let join = |chain: &RefCell<Chain>| {
+        let join = |chain: &RefCell<TaskChain>| {
             let mut chain = chain.borrow_mut();
             let may_join = chain.runtime == Some(self.runtime) && chain.ready.len() < MAX_READY;
             if may_join {

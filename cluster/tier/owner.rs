@@ -18,7 +18,7 @@ use weir_protocol::{Feature, StreamFault};
 
 use super::location::RELOCATE;
 use super::plan::owner::{self as plan, Evidence, Finding, Flag, Stored, last_number};
-use super::plan::ownership::{Event, Ownership, Problem};
+use super::plan::ownership::{BucketOwnership, Event, Problem};
 use super::readers::Readers;
 use super::{Tier, TierError};
 use crate::control::newest_tiers;
@@ -43,7 +43,7 @@ pub(crate) const CONTESTED: &str = "another cluster with this id uses the same f
 pub(super) struct Owner {
     /// Held during a check.
     checking: tokio::sync::Mutex<()>,
-    state: Mutex<Ownership>,
+    state: Mutex<BucketOwnership>,
     renewal: Mutex<Renewal>,
     retries: Mutex<Retries>,
 }
@@ -80,19 +80,19 @@ impl Problem {
 }
 
 impl Owner {
-    fn state(&self) -> Ownership {
+    fn state(&self) -> BucketOwnership {
         self.state.lock().clone()
     }
 
     /// Takes a step, and logs a problem that begins or ends with it. Returns the new state.
-    fn step(&self, event: Event) -> Ownership {
+    fn step(&self, event: Event) -> BucketOwnership {
         let mut state = self.state.lock();
         let next = state.step(event, Instant::now());
         match &next {
-            Ownership::Restricted(problem, _) if state.problem() != Some(problem) => {
+            BucketOwnership::Restricted(problem, _) if state.problem() != Some(problem) => {
                 tracing::error!(cause = problem.text(), "this node's use of the cold tier is restricted");
             }
-            Ownership::Accepted { .. } if state.problem().is_some() => {
+            BucketOwnership::Accepted { .. } if state.problem().is_some() => {
                 tracing::info!("the cold tier's bucket belongs to this cluster again");
             }
             _ => {}
@@ -286,7 +286,7 @@ impl Tier {
     /// Deletes this cluster's marker, which is all that is left after a recall.
     async fn release(&self) -> Result<(), TierError> {
         let _checking = self.owner.checking.lock().await;
-        if matches!(self.owner.state(), Ownership::Released(_)) {
+        if matches!(self.owner.state(), BucketOwnership::Released(_)) {
             return Ok(());
         }
         if matches!(self.read_marker().await?, (_, Finding::Current(_))) {

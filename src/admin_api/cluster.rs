@@ -156,7 +156,9 @@ pub struct HistoryQuery {
 
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct History {
+// Generated clients have this name.
+#[cfg_attr(test, schemars(rename = "History"))]
+pub struct LoadHistory {
     pub interval_seconds: u64,
     /// Nodes whose samples are absent.
     pub missing_nodes: Vec<u64>,

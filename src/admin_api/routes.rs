@@ -45,7 +45,7 @@ routes! {
 
         /// Get the last hour of the cluster's load.
         GetHistory: GET "/v1/cluster/history", Administer, Audit::Never,
-            Query<cluster::HistoryQuery> => Json<cluster::History>, 200 "OK";
+            Query<cluster::HistoryQuery> => Json<cluster::LoadHistory>, 200 "OK";
 
         /// Get this node's version and settings.
         GetNode: GET "/v1/node", Administer, Audit::Never,

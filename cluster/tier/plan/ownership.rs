@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 /// What the checks of the marker have shown so far.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Ownership {
+pub(crate) enum BucketOwnership {
     /// The next upload has to check the bucket.
     Unchecked(Past),
     /// Uploads may go on while the confirmed marker has this number.
@@ -51,13 +51,13 @@ pub(crate) enum Event {
     Use,
 }
 
-impl Default for Ownership {
+impl Default for BucketOwnership {
     fn default() -> Self {
         Self::Unchecked(Past::default())
     }
 }
 
-impl Ownership {
+impl BucketOwnership {
     pub(crate) fn step(&self, event: Event, now: Instant) -> Self {
         let past = self.past();
         let announced_at = past.announced_at.unwrap_or(now);
@@ -111,8 +111,8 @@ impl Ownership {
 mod tests {
     use std::time::Duration;
 
+    use super::BucketOwnership::{Released, Restricted, Unchecked};
     use super::Event::{Accept, Announce, Release, Report, Use, Withdraw};
-    use super::Ownership::{Released, Restricted, Unchecked};
     use super::Problem::{Contested, Wrong};
     use super::*;
 
@@ -128,7 +128,7 @@ mod tests {
         let tried = past(false, Some(now));
         let known = past(true, Some(then));
         let silent = past(true, None);
-        let accepted = |marker, announced_at| Ownership::Accepted { marker, announced_at };
+        let accepted = |marker, announced_at| BucketOwnership::Accepted { marker, announced_at };
         let mismatch = || Problem::Mismatched("node 2".to_owned());
         for (state, event, expected) in [
             (Unchecked(new), Accept(1), accepted(1, now)),

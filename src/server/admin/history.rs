@@ -5,7 +5,7 @@ use std::num::ParseIntError;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_admin_api::cluster::{self, History, HistoryQuery};
+use weir_admin_api::cluster::{self, HistoryQuery, LoadHistory};
 use weir_admin_api::routes;
 
 use super::credentials;
@@ -161,7 +161,7 @@ fn parse_after(query: &str) -> Result<u64, ParseIntError> {
     after.map_or(Ok(0), str::parse::<u64>)
 }
 
-async fn history(call: Call<routes::GetHistory>, _: Parsed<HistoryQuery>) -> Result<History, Problem> {
+async fn history(call: Call<routes::GetHistory>, _: Parsed<HistoryQuery>) -> Result<LoadHistory, Problem> {
     let query = call.parts.uri.query().unwrap_or_default();
     let after = parse_after(query).map_err(|_| {
         Problem::new(
@@ -183,7 +183,7 @@ async fn history(call: Call<routes::GetHistory>, _: Parsed<HistoryQuery>) -> Res
     let missing = samples_by_node
         .iter()
         .filter_map(|(node, samples)| samples.is_none().then_some(*node));
-    Ok(History {
+    Ok(LoadHistory {
         interval_seconds: INTERVAL_MS / 1000,
         missing_nodes: Vec::from_iter(missing),
         samples: Vec::from_iter(sums.iter().map(|(at, (sum, nodes))| sum.render(*at, *nodes))),

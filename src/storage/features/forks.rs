@@ -17,7 +17,7 @@ pub fn scan_inheritances(view: &dyn View, after: Option<&StreamName>) -> Result<
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
         if let Some(reference) = record.reference(&name).filter(|reference| !reference.is_detached()) {
-            let range = record.history.earliest..record.base.position();
+            let range = record.retention.earliest..record.base.position();
             page.forks.push(Inheritance::new(reference, range));
         }
         page.next = (visited == PAGE_STREAMS).then_some(name);

@@ -24,7 +24,7 @@ pub(crate) fn check(
         return Ok(());
     };
     let seen = || format!("{name} is {}, and would be {}", describe(before), describe(after));
-    let stays_trimmed = after.history.earliest >= before.history.earliest;
+    let stays_trimmed = after.retention.earliest >= before.retention.earliest;
     OFFSETS_GROW.check(
         after.base == before.base && after.tail >= before.tail && stays_trimmed,
         seen,
@@ -42,7 +42,7 @@ pub(crate) fn check(
 
 /// Checks that the record needs no rows at the positions that are about to lose them.
 pub(crate) fn check_freed(record: &StreamRecord, freed: &[Range<u64>]) -> Result<(), Violation> {
-    let holes = record.history.holes();
+    let holes = record.retention.holes();
     freed.iter().try_for_each(|range| {
         let needed = ranges::without(range.clone(), &holes);
         PAYLOAD_IS_STORED.check(needed.is_empty(), || {
@@ -61,7 +61,7 @@ fn describe(record: &StreamRecord) -> String {
         record.state,
         record.closed,
         record.base.position(),
-        record.history.earliest,
+        record.retention.earliest,
         record.tail.position()
     )
 }
@@ -79,7 +79,7 @@ mod tests {
         let at = Timestamp::default().into();
         let mut record = StreamRecord::new(1, ContentType::octet_stream(), Lifetime::Forever, at);
         record.tail = Offset::new(10).unwrap();
-        record.history.skip(2);
+        record.retention.skip(2);
         edits.iter().for_each(|edit| edit(&mut record));
         record
     }
@@ -105,9 +105,12 @@ mod tests {
         assert_eq!(change(&[close], &[shrink, |record| record.id = 2], None), Ok(()));
         for (result, invariant) in [
             (change(&[], &[shrink], None), OFFSETS_GROW),
-            (change(&[], &[|record| record.history.earliest = 1], None), OFFSETS_GROW),
             (
-                change(&[], &[|record| record.history.earliest = 11], None),
+                change(&[], &[|record| record.retention.earliest = 1], None),
+                OFFSETS_GROW,
+            ),
+            (
+                change(&[], &[|record| record.retention.earliest = 11], None),
                 OFFSETS_GROW,
             ),
             (change(&[close], &[], None), END_IS_FINAL),

@@ -179,7 +179,7 @@ fn segments(lookup: &dyn Lookup, record: &StreamRecord, from: u64) -> Result<Vec
     let mut segments = vec![Segment {
         id: record.id,
         until: record.tail.position(),
-        tiered_until: record.history.tiered_until,
+        tiered_until: record.retention.tiered_until,
     }];
     let mut base = record.base.position();
     let mut fork = record.fork.clone();
@@ -189,7 +189,7 @@ fn segments(lookup: &dyn Lookup, record: &StreamRecord, from: u64) -> Result<Vec
         segments.push(Segment {
             id: source.id,
             until: base,
-            tiered_until: source.history.tiered_until,
+            tiered_until: source.retention.tiered_until,
         });
         base = source.base.position().min(base);
         fork = source.fork;

@@ -130,7 +130,7 @@ fn create(
         overlay.set_fork(fork.source_id, ForkKey::Local(name.clone()), true);
         if let Some(snapshot) = overlay
             .load_shared(&fork.source)?
-            .and_then(|source| source.history.snapshot)
+            .and_then(|source| source.retention.snapshot)
         {
             snapshot::inherit(&mut record, snapshot);
         }
@@ -200,7 +200,7 @@ fn confirm(record: &StreamRecord, create: &Create, window: Window) -> Result<Cre
         Some(Mismatch::ClosedState)
     } else if !same_fork(record, create) {
         Some(Mismatch::ForkOrigin)
-    } else if window.retention.is_limited() && record.history.own_limits != Some(window.retention.into()) {
+    } else if window.retention.is_limited() && record.retention.own_limits != Some(window.retention.into()) {
         // A request without limits matches any: frameworks repeat the create without knowing them.
         Some(Mismatch::Retention)
     } else {

@@ -194,7 +194,7 @@ fn start_at(
     };
     retention::created(overlay, name, record, window, at)?;
     record.tail = start;
-    record.history.skip(start.position());
+    record.retention.skip(start.position());
     Ok(())
 }
 
@@ -215,7 +215,7 @@ fn reset(
     }
     let mut empty = StreamRecord::new(overlay.allocate_id()?, record.content_type.clone(), record.lifetime, at);
     empty.writer = record.writer.map(|writer| WriterTimeout::new(writer.seconds, at));
-    let retention = record.history.own_retention();
+    let retention = record.retention.own_retention();
     let replaced = std::mem::replace(record, empty);
     delete::delete_live(overlay, name, replaced)?;
     start_at(overlay, name, record, retention, tail, at)?;
@@ -262,7 +262,7 @@ fn publish(
 ) -> Result<(), StorageError> {
     let import = end_import(record, at).unwrap_or_default();
     record.message_count = record.message_count.saturating_add(import.message_count);
-    record.history.snapshot = import.snapshot.or(record.history.snapshot);
+    record.retention.snapshot = import.snapshot.or(record.retention.snapshot);
     record.updated_at = at.wall;
     record.closed = close;
     if record.state == State::Importing {

@@ -46,7 +46,7 @@ pub(crate) fn read_if_short(
 ) -> Option<Result<Described<ReadResult>, ReadFailure>> {
     let record = lookup.stream(name).ok()?;
     let is_long = record.as_ref().is_some_and(|record| {
-        from.offset_in(record.history.window().earliest, record.tail)
+        from.offset_in(record.retention.window().earliest, record.tail)
             .is_ok_and(|start| start < record.base || record.tail.position() - start.position() > SHORT_READ_BYTES)
     });
     if is_long {
@@ -132,7 +132,7 @@ pub(crate) fn fetch(
         return Ok(Fetched::Behind);
     };
     // The fork, and with it the pin, may have been deleted during the read. A gap is then not damage.
-    let freed = record.history.freed();
+    let freed = record.retention.freed();
     if freed
         .iter()
         .any(|range| range.start < inherited.until.position() && from.position() < range.end)

@@ -19,7 +19,7 @@ pub(crate) fn attach(overlay: &mut Overlay<'_>, fork: Inheritance) -> Result<boo
     let Some(source) = source.filter(|source| source.id == reference.source_id) else {
         return Ok(false);
     };
-    let mut freed = source.history.freed().into_iter();
+    let mut freed = source.retention.freed().into_iter();
     let is_freed = !range.is_empty() && freed.any(|freed| freed.start < range.end && range.start < freed.end);
     let Some(boundary) = Offset::new(range.end).filter(|boundary| *boundary <= source.visible_tail() && !is_freed)
     else {
@@ -51,7 +51,7 @@ pub(crate) fn detach(overlay: &mut Overlay<'_>, reference: &Reference) -> Result
     if let Some(fork) = &mut record.fork {
         fork.source_id = LOST_SOURCE;
     }
-    record.history.trim(record.base.position());
+    record.retention.trim(record.base.position());
     overlay.put_stream(name, record);
     Ok(())
 }

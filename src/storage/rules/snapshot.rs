@@ -11,7 +11,7 @@ pub(super) fn mark(overlay: &mut Overlay<'_>, name: &StreamName, start: Offset) 
     if let Some(mut record) = overlay.load(name)?
         && start < record.tail
     {
-        record.history.snapshot = Some(start.position());
+        record.retention.snapshot = Some(start.position());
         overlay.put_stream(name, record);
     }
     Ok(())
@@ -19,6 +19,6 @@ pub(super) fn mark(overlay: &mut Overlay<'_>, name: &StreamName, start: Offset) 
 
 /// Gives a new fork its source's snapshot, if it has inherited the beginning.
 pub(super) fn inherit(fork: &mut StreamRecord, snapshot: u64) {
-    let inherited = fork.history.earliest..fork.base.position();
-    fork.history.snapshot = inherited.contains(&snapshot).then_some(snapshot);
+    let inherited = fork.retention.earliest..fork.base.position();
+    fork.retention.snapshot = inherited.contains(&snapshot).then_some(snapshot);
 }

@@ -42,7 +42,7 @@ fn trim(
     if before <= record.earliest() {
         return Ok(record.earliest());
     }
-    record.history.trim(before.position());
+    record.retention.trim(before.position());
     pins::free_unpinned(overlay, name, &mut record)?;
     overlay.put_stream(name, record);
     Ok(before)

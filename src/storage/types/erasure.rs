@@ -111,7 +111,7 @@ impl Erasure {
         view.streams("", after.as_ref().map(StreamName::as_str), &mut |name, record| {
             if record.id < next_id {
                 count.streams += 1;
-                count.freed_bytes += record.history.freed_bytes;
+                count.freed_bytes += record.retention.freed_bytes;
             }
             visited += 1;
             count.after = (visited == PAGE_STREAMS).then_some(name);

@@ -9,7 +9,7 @@
 //! | `entry` | the ordered table in which subscriptions, retention and the tier keep their state |
 //! | `erasure` | the progress of removing dropped bytes from the files |
 //! | `error` | errors of a backend |
-//! | `history` | what a stream's record keeps for retention: earliest offset, freed ranges, times of writes |
+//! | `retention_state` | what a stream's record keeps for retention: earliest offset, freed ranges, times of writes |
 //! | `limits` | sizes that are not configurable |
 //! | `size_limits` | limits on the size of a store and of its streams |
 //! | `memtable_budget` | the memory that the memtables of several stores share |
@@ -32,7 +32,6 @@ pub(crate) mod disk_usage;
 pub(crate) mod entry;
 pub(crate) mod erasure;
 pub(crate) mod error;
-pub(crate) mod history;
 pub(crate) mod limits;
 pub(crate) mod memtable_budget;
 pub(crate) mod moment;
@@ -40,6 +39,7 @@ pub(crate) mod ranges;
 pub(crate) mod record;
 pub(crate) mod reference;
 pub(crate) mod retention;
+pub(crate) mod retention_state;
 pub(crate) mod row;
 pub(crate) mod size_limits;
 pub(crate) mod slots;

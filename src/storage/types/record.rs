@@ -6,11 +6,11 @@ use weir_mutant::Mutant;
 use weir_protocol::{ContentType, Described, Feature, Incarnation, Lifetime, Offset, StreamName, Timestamp};
 
 use crate::types::error::StorageError;
-use crate::types::history::History;
 use crate::types::limits::MAX_LIFE_ERROR_MS;
 use crate::types::moment::Moment;
 use crate::types::ranges;
 use crate::types::reference::Reference;
+use crate::types::retention_state::RetentionState;
 use crate::types::version::RulesVersion;
 
 /// Marks steady-clock deadlines in the expiry index. They sort after all wall-clock deadlines.
@@ -47,7 +47,7 @@ pub struct StreamRecord {
     pub(crate) producers: u32,
     /// The last producer that the eviction cursor passed. Empty before the first.
     pub(crate) producer_cursor: String,
-    pub(crate) history: History,
+    pub(crate) retention: RetentionState,
     pub(crate) writer: Option<WriterTimeout>,
     pub(crate) import: Option<Box<PendingImport>>,
 }
@@ -178,7 +178,7 @@ impl StreamRecord {
             is_watched: false,
             producers: 0,
             producer_cursor: String::new(),
-            history: History::default(),
+            retention: RetentionState::default(),
             writer: None,
             import: None,
         }
@@ -188,9 +188,9 @@ impl StreamRecord {
     pub(crate) fn is_within_tail(&self) -> bool {
         let tail = self.tail.position();
         self.base <= self.tail
-            && self.history.earliest.max(self.history.tiered_until) <= tail
+            && self.retention.earliest.max(self.retention.tiered_until) <= tail
             && self.import.as_ref().is_none_or(|import| import.start <= tail)
-            && self.history.freed_bytes <= tail - self.base.position()
+            && self.retention.freed_bytes <= tail - self.base.position()
     }
 
     /// Whether clients see the stream.
@@ -228,7 +228,7 @@ impl StreamRecord {
 
     /// The first offset that clients can read.
     pub(crate) fn earliest(&self) -> Offset {
-        self.history.window().earliest
+        self.retention.window().earliest
     }
 
     /// The positions of its own bytes that the store must have rows for.
@@ -240,17 +240,20 @@ impl StreamRecord {
     pub(crate) fn local_before(&self, until: u64) -> Vec<Range<u64>> {
         // After a recovery, a position from an earlier scan may lie beyond the tail.
         let until = until.min(self.tail.position());
-        ranges::without(self.base.position()..until, &self.history.holes())
+        ranges::without(self.base.position()..until, &self.retention.holes())
     }
 
     /// The positions of its own bytes that the store must have extents for.
     pub(crate) fn tiered(&self) -> Vec<Range<u64>> {
-        ranges::without(self.base.position()..self.history.tiered_until, &self.history.freed())
+        ranges::without(
+            self.base.position()..self.retention.tiered_until,
+            &self.retention.freed(),
+        )
     }
 
     /// How many of its own bytes are kept, in rows or in the cold tier: the readable ones, and those that forks need.
     pub(crate) fn stored_bytes(&self) -> u64 {
-        self.tail.position() - self.base.position() - self.history.freed_bytes
+        self.tail.position() - self.base.position() - self.retention.freed_bytes
     }
 
     /// When it expires, on the wall clock.
@@ -363,7 +366,11 @@ impl StreamRecord {
 
     /// What Weir's extensions know about the stream.
     pub(crate) fn describe(&self) -> Described<()> {
-        let mut described = Described::new((), self.history.window(), self.history.snapshot.and_then(Offset::new));
+        let mut described = Described::new(
+            (),
+            self.retention.window(),
+            self.retention.snapshot.and_then(Offset::new),
+        );
         described.writer_timeout = self.writer.map(|writer| writer.seconds);
         described.is_abandoned = self.writer.is_some_and(|writer| writer.has_fired);
         described
@@ -427,7 +434,7 @@ struct Encoded {
     #[prost(string, tag = "19")]
     producer_cursor: String,
     #[prost(message, optional, tag = "20")]
-    history: Option<History>,
+    retention: Option<RetentionState>,
     #[prost(message, optional, tag = "21")]
     writer: Option<WriterTimeout>,
     #[prost(message, optional, boxed, tag = "22")]
@@ -492,7 +499,7 @@ impl From<&StreamRecord> for Encoded {
             is_watched: record.is_watched,
             producers: record.producers,
             producer_cursor: record.producer_cursor.clone(),
-            history: (record.history != History::default()).then(|| record.history.clone()),
+            retention: (record.retention != RetentionState::default()).then(|| record.retention.clone()),
             writer: record.writer,
             import: record.import.clone(),
         }
@@ -509,7 +516,7 @@ impl Encoded {
         };
         let base = Offset::new(self.base)?;
         let tail = Offset::new(self.tail)?;
-        let history = self.history.unwrap_or_default();
+        let retention = self.retention.unwrap_or_default();
         Some(StreamRecord {
             id: self.id,
             state: match self.state {
@@ -538,7 +545,7 @@ impl Encoded {
             is_watched: self.is_watched,
             producers: self.producers,
             producer_cursor: self.producer_cursor,
-            history,
+            retention,
             writer: self.writer,
             import: self.import,
         })
@@ -653,7 +660,7 @@ mod tests {
                 is_watched,
                 producers,
                 producer_cursor,
-                history: History::default(),
+                retention: RetentionState::default(),
                 writer: closed.then_some(WriterTimeout {
                     seconds: message_count,
                     renewed_at: id,

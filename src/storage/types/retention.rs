@@ -2,7 +2,7 @@
 
 use std::ops::AddAssign;
 
-use super::history::Limits;
+use super::retention_state::Limits;
 
 /// Installs or enforces policies and limits, and returns whether it has installed any. Its parts are applied in this order.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

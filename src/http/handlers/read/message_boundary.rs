@@ -11,7 +11,7 @@
 use weir_protocol::api::HeldRead;
 use weir_protocol::{ContentType, Offset, Read, ReadFailure, ReadFrom, StreamFault, StreamName};
 
-use super::catch_up::{History, RECREATED};
+use super::catch_up::{IncarnationReader, RECREATED};
 use crate::state::App;
 
 /// Whether messages of this type are sent only whole, wherever a read begins.
@@ -33,13 +33,13 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Hel
         Ok(data) if !data.is_empty() && is_binary(&data.content_type) => {
             let incarnation = data.incarnation;
             let earliest = data.window.earliest;
-            let history = History { app, name, incarnation };
-            if offset <= earliest || history.is_known_boundary(offset).await {
+            let reader = IncarnationReader { app, name, incarnation };
+            if offset <= earliest || reader.is_known_boundary(offset).await {
                 return Ok(data);
             }
             // The search may wait for the memory that a large message has.
             let small = (data.stored_bytes() <= read.max_bytes).then_some(data);
-            let from = match history.round_down(offset, earliest).await {
+            let from = match reader.round_down(offset, earliest).await {
                 // The client resumes after a damaged range, or at the offset of a concurrent trim.
                 Err(ReadFailure::Fault(StreamFault::Damaged { .. }) | ReadFailure::OffsetTrimmed(_)) => offset,
                 boundary => boundary?,

@@ -11,7 +11,7 @@ use weir_protocol::api::HeldRead;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{Consistency, Described, Offset, Read, ReadFailure, ReadFrom, ReadResult};
 
-use super::catch_up::{History, Limits};
+use super::catch_up::{IncarnationReader, Limits};
 use super::live::half_closed;
 use super::query::ReadRequest;
 use super::start::TAIL_ATTEMPTS;
@@ -102,24 +102,24 @@ async fn read_before(
     mut end: Described<ReadResult>,
     chunk_bytes: u64,
 ) -> Result<Counted, ReadFailure> {
-    let history = History {
+    let reader = IncarnationReader {
         app,
         name: &request.name,
         incarnation: end.incarnation,
     };
     let earliest = end.window.earliest;
     if !end.at_tail {
-        end.next_offset = history.round_down(end.next_offset, earliest).await?;
+        end.next_offset = reader.round_down(end.next_offset, earliest).await?;
         end.start = end.next_offset;
     }
     let start = if tail.before.is_some() {
         let limits = Limits::of(app, request, &end.content_type);
-        page_start(&history, &end, tail.messages, limits).await?
+        page_start(&reader, &end, tail.messages, limits).await?
     } else if tail.messages >= end.next_offset.position() {
         // A message has at least one byte.
         earliest
     } else {
-        history.rewind(end.next_offset, tail.messages, earliest).await?
+        reader.rewind(end.next_offset, tail.messages, earliest).await?
     };
     let tail_end = TailEnd {
         end: end.next_offset,
@@ -131,7 +131,7 @@ async fn read_before(
     if bytes == 0 {
         return Ok((end.into(), Some(tail_end)));
     }
-    let mut first = history.read(start.position(), chunk_bytes.min(bytes)).await?;
+    let mut first = reader.read(start.position(), chunk_bytes.min(bytes)).await?;
     first.at_tail = end.at_tail && first.next_offset == end.next_offset;
     first.closed = end.closed;
     Ok((first.map(|first| end.with(first)), Some(tail_end)))
@@ -139,7 +139,7 @@ async fn read_before(
 
 /// The beginning of as many of the last `messages` before `end` as fit into one response, and of at least one.
 async fn page_start(
-    history: &History<'_>,
+    reader: &IncarnationReader<'_>,
     end: &Described<ReadResult>,
     messages: u64,
     limits: Limits,
@@ -147,15 +147,15 @@ async fn page_start(
     let earliest = end.window.earliest;
     let end = end.next_offset;
     let counted = messages.min(limits.max_messages.unwrap_or(u64::MAX));
-    let mut start = history.rewind_within(end, counted, limits.max_bytes, earliest).await?;
+    let mut start = reader.rewind_within(end, counted, limits.max_bytes, earliest).await?;
     let page_bytes = end.position() - start.position();
     if messages > counted && page_bytes < limits.uncounted_bytes {
-        start = history
+        start = reader
             .rewind_within(end, messages, limits.uncounted_bytes, earliest)
             .await?;
     }
     if start == end {
-        start = history.rewind(end, 1, earliest).await?;
+        start = reader.rewind(end, 1, earliest).await?;
     }
     Ok(start)
 }

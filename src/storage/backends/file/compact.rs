@@ -74,7 +74,7 @@ impl FileStorage {
                     .meta
                     .streams
                     .iter()
-                    .filter(|(_, record)| record.history.freed_bytes > 0);
+                    .filter(|(_, record)| record.retention.freed_bytes > 0);
                 erasure.phase = Phase::Logs(trimmed.map(|(name, record)| (record.id, name.clone())).collect());
             }
             Phase::Logs(logs) => {
@@ -147,7 +147,7 @@ impl FileStorage {
                 return Ok(std::fs::remove_file(self.files.copy_path(id))?);
             };
             copier.rows(log, until, old.end)?;
-            copier.log.dead = record.history.freed_bytes - copier.head.history.freed_bytes;
+            copier.log.dead = record.retention.freed_bytes - copier.head.retention.freed_bytes;
             for (producer, state) in tables.meta.producers(id) {
                 copier.write(|writer| writer.producer(producer, Some(state)))?;
             }
@@ -201,7 +201,7 @@ impl Copier {
         let mut frames = Frames::new(log, self.id, from, until);
         let mut packer = Packer::default();
         let mut packed_bytes = 0;
-        let freed = self.head.history.freed();
+        let freed = self.head.retention.freed();
         while let Some((at, frame)) = frames.next()? {
             if frame.kind != Kind::Row {
                 continue;

@@ -105,8 +105,8 @@ fn read_log(files: &Files, id: u64, last_seq: u64, tables: &mut Tables) -> Resul
     let head = frames.next()?.and_then(|(_, frame)| frame.head());
     let head = head.filter(|(_, _, record)| record.id == id);
     let (name, seq, record) = head.ok_or_else(|| damaged(id, 0))?;
-    let holes = record.history.freed();
-    let missing_bytes = record.history.freed_bytes;
+    let holes = record.retention.freed();
+    let missing_bytes = record.retention.freed_bytes;
     let mut reader = Reader {
         id,
         rows_end: ranges::skip(record.base.position(), &holes),
@@ -131,7 +131,7 @@ fn read_log(files: &Files, id: u64, last_seq: u64, tables: &mut Tables) -> Resul
             "redo.log ends with batch {last_seq}, but streams/{id}.log has batch {seq}"
         )));
     }
-    reader.log.dead += record.history.freed_bytes.saturating_sub(missing_bytes);
+    reader.log.dead += record.retention.freed_bytes.saturating_sub(missing_bytes);
     reader.finish(name, record, tables)
 }
 

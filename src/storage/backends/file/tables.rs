@@ -95,9 +95,9 @@ impl Tables {
         let mut rows = Vec::new();
         let index = mutations.rows.binary_search_by_key(&id, |(id, _)| *id);
         let mut added = Cow::Borrowed(index.map_or(&[][..], |index| &mutations.rows[index].1));
-        if log.is_none() && record.history.freed_bytes > 0 {
+        if log.is_none() && record.retention.freed_bytes > 0 {
             // A log never has the bytes that its head's record has freed.
-            let freed = record.history.freed();
+            let freed = record.retention.freed();
             added = added.iter().flat_map(|row| row.as_ref().without(&freed)).collect();
         }
         for row in added.iter() {
@@ -117,8 +117,8 @@ impl Tables {
                     .meta
                     .streams
                     .get(name)
-                    .map_or(0, |before| before.history.freed_bytes);
-                dead += record.history.freed_bytes - before;
+                    .map_or(0, |before| before.retention.freed_bytes);
+                dead += record.retention.freed_bytes - before;
                 writer.record(seq, record)
             }
             None => 0,

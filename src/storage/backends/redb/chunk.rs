@@ -169,11 +169,11 @@ impl ExportVerifier {
                 let name = text(key)?;
                 let record = decode_record(text(key)?, value)?;
                 let base = record.base.position();
-                let history = &record.history;
-                if let Some(rows) = Incomplete::new(name, base..record.tail.position(), history.holes()) {
+                let retention = &record.retention;
+                if let Some(rows) = Incomplete::new(name, base..record.tail.position(), retention.holes()) {
                     self.incomplete.insert(record.id, rows);
                 }
-                if let Some(extents) = Incomplete::new(name, base..history.tiered_until, history.freed()) {
+                if let Some(extents) = Incomplete::new(name, base..retention.tiered_until, retention.freed()) {
                     self.unindexed.insert(record.id, extents);
                 }
             }

@@ -81,7 +81,7 @@ fn expected_rows(transaction: &ReadTransaction) -> Result<ExpectedRows, StorageE
         let (name, value) = entry.map_err(fault)?;
         let record = decode_record(name.value(), value.value())?;
         expected.bytes += ranges::size(&record.local());
-        let holes = record.history.holes();
+        let holes = record.retention.holes();
         if !holes.is_empty() {
             expected.holes.insert(record.id, holes);
         }

@@ -31,12 +31,12 @@ pub use self::quota::child_totals;
 pub use self::sweep::due;
 use crate::overlay::Overlay;
 use crate::types::error::StorageError;
-pub use crate::types::history::Limits;
 use crate::types::moment::Moment;
 use crate::types::record::StreamRecord;
 pub use crate::types::retention::{
     Command, GroupPolicies, Policy, PolicySet, PolicyState, Sweep, Totals, parent_of_pattern, pattern_of, prefixes,
 };
+pub use crate::types::retention_state::Limits;
 pub use crate::types::usage::{StreamUsage, Usage, UsageQuery};
 
 /// The rule that deletes a live stream.
@@ -85,10 +85,10 @@ pub(crate) fn created(
         return Ok(());
     }
     let now = at.steady.as_millis();
-    record.history.earliest = window.earliest.position();
-    record.history.own_limits = window.retention.is_limited().then(|| window.retention.into());
+    record.retention.earliest = window.earliest.position();
+    record.retention.own_limits = window.retention.is_limited().then(|| window.retention.into());
     record
-        .history
+        .retention
         .record_write(record.base.position()..record.tail.position(), now);
     if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
         pins::pin(overlay, &fork.source, pins::ForkId::Local(record.id), record.base)?;
@@ -111,7 +111,7 @@ pub(crate) fn appended(
     }
     let now = at.steady.as_millis();
     let tail = record.tail.position();
-    record.history.record_write(start..tail, now);
+    record.retention.record_write(start..tail, now);
     sweep::schedule(overlay, name, record, now);
     quota::update(overlay, name, record, |used| used.bytes += tail - start)
 }

@@ -50,10 +50,10 @@ pub(crate) fn pin(
         return Ok(());
     }
     let source = record.id;
-    let from = record.history.earliest;
+    let from = record.retention.earliest;
     let until = boundary.position();
     update_unpinned_until(overlay, &mut record)?;
-    record.history.pinned_until = record.history.pinned_until.max(until);
+    record.retention.pinned_until = record.retention.pinned_until.max(until);
     overlay.put_stream(name, record);
     overlay.put_entry(
         Key::Pin { source, from, fork }.encode(),
@@ -79,7 +79,7 @@ pub(crate) fn unpin(
         return Ok(());
     }
     let mut from = 0;
-    if record.history.earliest > 0 {
+    if record.retention.earliest > 0 {
         let start = Key::PinStart { source, fork }.encode();
         from = overlay.entry(&start)?.unwrap_or(0);
         overlay.put_entry(start, None);
@@ -138,18 +138,18 @@ pub(crate) fn free_unpinned(
     name: &StreamName,
     record: &mut StreamRecord,
 ) -> Result<(), StorageError> {
-    let trimmed = record.base.position()..record.history.earliest;
+    let trimmed = record.base.position()..record.retention.earliest;
     if trimmed.is_empty() {
         return Ok(());
     }
     let mut skipped = weir_mutant::instead(Mutant::FreeForkPrefix, pinned(overlay, record)?, Vec::new);
-    skipped.extend(record.history.freed());
+    skipped.extend(record.retention.freed());
     let freed = ranges::without(trimmed, &ranges::normalized(skipped));
     if IS_THOROUGH {
         check_unpinned(overlay, record.id, &freed)?;
     }
     let bytes = ranges::size(&freed);
-    record.history.free(&freed);
+    record.retention.free(&freed);
     tier::freed(overlay, record, &freed);
     overlay.free(record, freed)?;
     quota::update(overlay, name, record, |used| {
@@ -175,7 +175,7 @@ fn pinned(overlay: &Overlay<'_>, record: &mut StreamRecord) -> Result<Vec<Range<
     let pins: Vec<Pin> = entry::decode_all(&overlay.entries(&first, &last, EXAMINED_PINS + 1)?)?;
     let unexamined = pins
         .get(EXAMINED_PINS)
-        .map(|next| next.from..record.history.pinned_until);
+        .map(|next| next.from..record.retention.pinned_until);
     let mut pinned: Vec<_> = pins.iter().map(|pin| pin.from..pin.until).chain(unexamined).collect();
     pinned.push(0..update_unpinned_until(overlay, record)?);
     Ok(pinned)
@@ -184,10 +184,10 @@ fn pinned(overlay: &Overlay<'_>, record: &mut StreamRecord) -> Result<Vec<Range<
 /// Stores and returns the position up to which forks of earlier versions may have inherited bytes. Their boundaries may be
 /// recorded in other groups, but are never beyond the tail.
 fn update_unpinned_until(overlay: &Overlay<'_>, record: &mut StreamRecord) -> Result<u64, StorageError> {
-    let mut until = record.history.unpinned_until.unwrap_or(record.tail.position());
+    let mut until = record.retention.unpinned_until.unwrap_or(record.tail.position());
     if until > 0 && !overlay.has_forks(record.id)? {
         until = 0;
     }
-    record.history.unpinned_until = Some(until);
+    record.retention.unpinned_until = Some(until);
     Ok(until)
 }

@@ -149,7 +149,7 @@ pub(super) fn refresh(
     now: u64,
 ) -> Result<(), StorageError> {
     let revision = overlay.entry(&Key::Revision.encode())?.unwrap_or(0);
-    if revision == record.history.revision {
+    if revision == record.retention.revision {
         return Ok(());
     }
     // The policies that cover the stream, each with its path, longest path first. A path's own policy precedes the pattern
@@ -170,11 +170,11 @@ pub(super) fn refresh(
         }
     }
     let retaining = covering.iter().find(|(_, state)| state.policy.retention.is_some());
-    record.history.policy_limits = retaining.and_then(|(_, state)| state.policy.retention);
-    record.history.deletes_when_empty = retaining.is_some_and(|(_, state)| state.delete_when_empty);
+    record.retention.policy_limits = retaining.and_then(|(_, state)| state.policy.retention);
+    record.retention.deletes_when_empty = retaining.is_some_and(|(_, state)| state.delete_when_empty);
     // Earlier versions recorded only the wall clock, which may have been wrong.
-    record.history.written_at.get_or_insert(now);
+    record.retention.written_at.get_or_insert(now);
     quota::enroll(overlay, name, record, covering)?;
-    record.history.revision = revision;
+    record.retention.revision = revision;
     Ok(())
 }

@@ -18,7 +18,7 @@ use crate::types::record::StreamRecord;
 
 impl PolicyState {
     pub(super) fn counts(&self, record: &StreamRecord) -> bool {
-        self.counts_revision(record.history.revision)
+        self.counts_revision(record.retention.revision)
     }
 
     /// Whether it counts the streams whose records reflect this revision.
@@ -40,17 +40,17 @@ pub(super) fn enroll(
 ) -> Result<(), StorageError> {
     let stream_totals = Totals::of_stream(record.stored_bytes());
     remove_from_child_totals(overlay, name, record)?;
-    record.history.quotas.clear();
-    record.history.children.clear();
+    record.retention.quotas.clear();
+    record.retention.children.clear();
     for (path, mut state) in policies.into_iter().filter(|(_, state)| state.policy.has_quota()) {
         if state.each_child {
             if let Ok(length) = u32::try_from(path.len()) {
-                record.history.children.push(length);
+                record.retention.children.push(length);
             }
             continue;
         }
         if let Ok(length) = u32::try_from(path.len()) {
-            record.history.quotas.push(length);
+            record.retention.quotas.push(length);
         }
         if !state.counts(record) {
             state.used += stream_totals;
@@ -127,7 +127,7 @@ pub(super) fn update(
 /// The paths whose own totals count a stream.
 pub(super) fn children<'a>(name: &'a StreamName, record: &'a StreamRecord) -> impl Iterator<Item = &'a str> {
     record
-        .history
+        .retention
         .children
         .iter()
         .filter_map(|length| name.as_str().get(..*length as usize))
@@ -136,7 +136,7 @@ pub(super) fn children<'a>(name: &'a StreamName, record: &'a StreamRecord) -> im
 /// The prefixes of the quotas that a stream was last enrolled in.
 pub(super) fn prefixes<'a>(name: &'a StreamName, record: &'a StreamRecord) -> impl Iterator<Item = &'a str> {
     record
-        .history
+        .retention
         .quotas
         .iter()
         .filter_map(|length| name.as_str().get(..*length as usize))

@@ -57,8 +57,8 @@ impl ChildPolicies {
         if let Some(new) = new {
             self.change_totals(name, new, child, |used| *used += Totals::of_stream(new.stored_bytes()));
         }
-        let old_sweep = old.and_then(|old| old.history.sweep_at);
-        let new_sweep = new.and_then(|new| new.history.sweep_at);
+        let old_sweep = old.and_then(|old| old.retention.sweep_at);
+        let new_sweep = new.and_then(|new| new.retention.sweep_at);
         if old_sweep != new_sweep {
             let stream = name.as_str();
             let key = |at| Key::Due { at, stream }.encode();
@@ -76,7 +76,7 @@ impl ChildPolicies {
     ) {
         for prefix in quota::prefixes(name, record) {
             let revisions = self.enrolled.entry(prefix.to_owned()).or_default();
-            change(revisions.entry(record.history.revision).or_default());
+            change(revisions.entry(record.retention.revision).or_default());
         }
         for path in quota::children(name, record) {
             let key = Key::Child(path).encode();

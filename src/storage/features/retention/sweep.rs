@@ -45,19 +45,19 @@ pub(super) fn sweep(overlay: &mut Overlay<'_>, sweep: &Sweep, now: u64, delete: 
         overlay.put_stream(&name, record);
         return Ok(());
     }
-    if record.state == State::Live && record.history.deletion_time(record.tail).is_some_and(|at| at < now) {
+    if record.state == State::Live && record.retention.deletion_time(record.tail).is_some_and(|at| at < now) {
         if !is_wake_stream(overlay, &record)? {
             overlay.begin_command();
             return delete(overlay, &name, record);
         }
-        record.history.deletes_when_empty = false;
+        record.retention.deletes_when_empty = false;
     }
-    let limits = record.history.limits();
+    let limits = record.retention.limits();
     let size_target = limits.size_target(record.tail);
     let is_valid = sweep.stream_id == record.id && sweep.boundary <= size_target;
     let by_size = if is_valid { sweep.boundary } else { 0 };
-    let by_age = record.history.age_target(limits, record.tail, now);
-    record.history.trim(by_size.max(by_age));
+    let by_age = record.retention.age_target(limits, record.tail, now);
+    record.retention.trim(by_size.max(by_age));
     pins::free_unpinned(overlay, &name, &mut record)?;
     schedule_by_age(overlay, &name, &mut record);
     // With an unchanged target, the remaining excess is a part of one message, and waits for the next append.
@@ -75,7 +75,7 @@ pub(super) fn schedule(overlay: &mut Overlay<'_>, name: &StreamName, record: &mu
     schedule_by_age(overlay, name, record);
     let excess = excess_bytes(record);
     if excess > 0
-        && let Some(limit) = record.history.limits().bytes
+        && let Some(limit) = record.retention.limits().bytes
     {
         let delay = if excess < limit.min(URGENT_EXCESS_BYTES) {
             LAZY_SWEEP_MS
@@ -98,14 +98,14 @@ fn is_wake_stream(overlay: &Overlay<'_>, record: &StreamRecord) -> Result<bool, 
 }
 
 fn schedule_by_age(overlay: &mut Overlay<'_>, name: &StreamName, record: &mut StreamRecord) {
-    let Some(period) = record.history.limits().period_ms() else {
+    let Some(period) = record.retention.limits().period_ms() else {
         return;
     };
-    let oldest = record.history.marks(record.tail).next();
+    let oldest = record.retention.marks(record.tail).next();
     if let Some((written_at, _)) = oldest {
         enqueue(overlay, name, record, written_at.saturating_add(period));
     } else if record.state == State::Live
-        && let Some(at) = record.history.deletion_time(record.tail)
+        && let Some(at) = record.retention.deletion_time(record.tail)
     {
         enqueue(overlay, name, record, at);
     }
@@ -117,24 +117,24 @@ fn excess_bytes(record: &StreamRecord) -> u64 {
         return 0;
     }
     record
-        .history
+        .retention
         .limits()
         .size_target(record.tail)
-        .saturating_sub(record.history.earliest)
+        .saturating_sub(record.retention.earliest)
 }
 
 /// Queues a stream for the time `at`, unless it is due earlier.
 pub(super) fn enqueue(overlay: &mut Overlay<'_>, name: &StreamName, record: &mut StreamRecord, at: u64) {
-    if record.history.sweep_at.is_none_or(|queued| at < queued) {
+    if record.retention.sweep_at.is_none_or(|queued| at < queued) {
         dequeue(overlay, name, record);
-        record.history.sweep_at = Some(at);
+        record.retention.sweep_at = Some(at);
         let stream = name.as_str();
         overlay.put_entry(Key::Due { at, stream }.encode(), entry::encode(&name.to_string()));
     }
 }
 
 pub(crate) fn dequeue(overlay: &mut Overlay<'_>, name: &StreamName, record: &mut StreamRecord) {
-    if let Some(at) = record.history.sweep_at.take() {
+    if let Some(at) = record.retention.sweep_at.take() {
         let stream = name.as_str();
         overlay.put_entry(Key::Due { at, stream }.encode(), None);
     }

@@ -28,7 +28,7 @@ impl Usage {
         let stream = StreamUsage {
             name: name.to_string(),
             bytes,
-            bytes_per_minute: record.history.bytes_per_minute(now),
+            bytes_per_minute: record.retention.bytes_per_minute(now),
         };
         self.largest.push(stream.clone());
         self.busiest.push(stream);
@@ -99,10 +99,10 @@ fn previewed_limits(previewed: &BTreeMap<&str, Limits>, name: &str) -> Option<Li
 
 /// What a policy with these limits would trim from a stream.
 fn drops(record: &StreamRecord, limits: Limits, now: u64) -> Option<Totals> {
-    let history = &record.history;
+    let retention = &record.retention;
     let target = limits
         .size_target(record.tail)
-        .max(history.age_target(limits, record.tail, now));
-    let applies = record.state == State::Live && history.own_limits.is_none();
-    (applies && target > history.earliest).then(|| Totals::of_stream(target - history.earliest))
+        .max(retention.age_target(limits, record.tail, now));
+    let applies = record.state == State::Live && retention.own_limits.is_none();
+    (applies && target > retention.earliest).then(|| Totals::of_stream(target - retention.earliest))
 }

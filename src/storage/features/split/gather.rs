@@ -236,7 +236,7 @@ impl ChildState {
                 self.members.add(new.id);
             }
             self.rows.update(&name, old, new, output);
-            self.tier.set_tiered(new.id, new.history.tiered_until > 0);
+            self.tier.set_tiered(new.id, new.retention.tiered_until > 0);
         }
         output.add(0).streams.push((name, new.map(Arc::new)));
     }

@@ -61,7 +61,7 @@ pub fn local_boundary(view: &dyn Lookup, query: &BoundaryQuery) -> Result<LocalB
             break;
         };
         let base = record.base.position();
-        let start = query.from.max(record.history.tiered_until).max(base);
+        let start = query.from.max(record.retention.tiered_until).max(base);
         if base < query.until && start > base {
             if let Some(position) = first_boundary(view, record.id, start..query.until)? {
                 result.position = Some(position);

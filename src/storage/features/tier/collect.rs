@@ -33,9 +33,9 @@ fn enqueue(overlay: &mut Overlay<'_>, stream_id: u64, Range { start, end }: Rang
 
 /// Queues the ranges that a trim has freed, joined with their freed neighbours: an extent may span several trims.
 pub(crate) fn freed(overlay: &mut Overlay<'_>, record: &StreamRecord, added: &[Range<u64>]) {
-    let tiered = added.iter().filter(|range| range.start < record.history.tiered_until);
+    let tiered = added.iter().filter(|range| range.start < record.retention.tiered_until);
     for added in tiered {
-        let all_freed = record.history.freed().into_iter();
+        let all_freed = record.retention.freed().into_iter();
         for range in all_freed.filter(|range| range.contains(&added.start)) {
             enqueue(overlay, record.id, range);
         }
@@ -44,7 +44,7 @@ pub(crate) fn freed(overlay: &mut Overlay<'_>, record: &StreamRecord, added: &[R
 
 /// Queues all of a removed stream.
 pub(crate) fn removed(overlay: &mut Overlay<'_>, record: &StreamRecord) {
-    if record.history.tiered_until > 0 {
+    if record.retention.tiered_until > 0 {
         enqueue(overlay, record.id, 0..u64::MAX);
     }
 }

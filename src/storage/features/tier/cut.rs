@@ -79,8 +79,8 @@ pub fn scan_cuts(
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
         page.next = (visited == PAGE_ENTRIES).then(|| name.clone());
-        if record.history.tiered_until > 0 {
-            tiered.push((name, record.id, record.history.freed()));
+        if record.retention.tiered_until > 0 {
+            tiered.push((name, record.id, record.retention.freed()));
         }
         continue_if(page.next.is_none())
     })?;
@@ -147,7 +147,7 @@ impl Index<'_, '_> {
             return Ok((1, pieces));
         }
         let count = pieces.len();
-        let freed = record.history.freed();
+        let freed = record.retention.freed();
         let covered = pieces.iter().map(|piece| piece.start..piece.end).chain(freed.clone());
         let gaps = ranges::without(old.start..old.end, &ranges::normalized(covered.collect()));
         self.replace_with_gaps(&old, &gaps)?;

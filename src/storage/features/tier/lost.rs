@@ -128,7 +128,7 @@ pub fn scan_lost(view: &dyn View, after: Option<&StreamName>) -> Result<LostPage
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
         page.next = (visited == PAGE_ENTRIES).then(|| name.clone());
-        if record.history.tiered_until > 0 {
+        if record.retention.tiered_until > 0 {
             tiered.push((name, record));
         }
         continue_if(page.next.is_none())
@@ -141,7 +141,7 @@ pub fn scan_lost(view: &dyn View, after: Option<&StreamName>) -> Result<LostPage
 
 fn describe(view: &dyn View, name: StreamName, record: &StreamRecord) -> Result<Option<LostStream>, StorageError> {
     let lost = lost_ranges(view, record.id, 0, false)?;
-    let freed = record.history.freed();
+    let freed = record.retention.freed();
     let ranges = Vec::from_iter(lost.into_iter().flat_map(|range| ranges::without(range, &freed)));
     if ranges.is_empty() {
         return Ok(None);

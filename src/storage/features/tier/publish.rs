@@ -102,11 +102,11 @@ impl Index<'_, '_> {
             return Ok(false);
         };
         let replaced = record.local_before(extent.end);
-        let continues = extent.start >= record.history.tiered_until
+        let continues = extent.start >= record.retention.tiered_until
             && extent.end <= record.tail.position()
             && replaced.first().is_some_and(|first| first.start >= extent.start);
         if continues {
-            record.history.tiered_until = extent.end;
+            record.retention.tiered_until = extent.end;
             self.overlay.free(&record, replaced)?;
             self.overlay.put_stream(&name, record);
             self.state.payload_bytes += extent.end - extent.start;

@@ -34,11 +34,11 @@ impl Index<'_, '_> {
         let Some(block) = Block::decode_recalled(&extent, block) else {
             return Ok(());
         };
-        let freed = record.history.freed();
+        let freed = record.retention.freed();
         for row in block.rows.iter().flat_map(|row| row.as_ref().without(&freed)) {
             self.overlay.recall(stream_id, row);
         }
-        record.history.tiered_until = extent.start;
+        record.retention.tiered_until = extent.start;
         self.overlay.put_stream(&name, record);
         self.drop_extent(&extent)
     }

@@ -89,7 +89,7 @@ fn scan(view: &dyn View, after: Option<&StreamName>, age: Duration, now: Moment)
 /// The position before which all bytes have at least this age.
 fn older_than(record: &StreamRecord, age_ms: u64, now: Moment) -> u64 {
     let dated = record
-        .history
+        .retention
         .written_by(record.tail, now.steady.as_millis().saturating_sub(age_ms));
     // A stream that was last written before version 5 has only its time of day.
     dated.unwrap_or_else(|| {

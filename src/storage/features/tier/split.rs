@@ -76,7 +76,7 @@ fn leaving_objects(view: &dyn View, split: &Split, after: Option<&StreamName>) -
     let mut leaving = Vec::new();
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
-        if split.moves_to_child(&name) && record.history.tiered_until > 0 {
+        if split.moves_to_child(&name) && record.retention.tiered_until > 0 {
             leaving.push(record.id);
         }
         page.next = (visited == PAGE_STREAMS).then_some(name);

@@ -12,7 +12,7 @@ use weir_budget::{Cost, Held, compute};
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{Incarnation, Offset, ReadFailure, ReadResult, StreamFault, StreamName, json};
 
-use super::history::History;
+use super::incarnation_reader::IncarnationReader;
 use crate::admission::permit::ResponsePermit;
 use crate::response::chunks;
 use crate::state::App;
@@ -136,14 +136,14 @@ impl Sender {
 
     async fn read(&self, max_bytes: u64) -> Result<ReadResult, ReadFailure> {
         let app = self.app.for_admitted_read()?;
-        let history = History {
+        let reader = IncarnationReader {
             app: &app,
             name: &self.name,
             incarnation: self.incarnation,
         };
         let deadline = Instant::now() + CHUNK_TIMEOUT;
         loop {
-            match history.read(self.position.position(), max_bytes).await {
+            match reader.read(self.position.position(), max_bytes).await {
                 Err(ReadFailure::Fault(fault @ (StreamFault::Overloaded | StreamFault::Unavailable(_))))
                     if !FaultReason::Recreated.caused(&fault) && Instant::now() < deadline =>
                 {

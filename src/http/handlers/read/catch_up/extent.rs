@@ -2,7 +2,7 @@
 
 use weir_protocol::{Consistency, ContentType, ReadFailure, ReadResult, StreamFault, StreamMetadata};
 
-use super::history::{History, RECREATED, offset};
+use super::incarnation_reader::{IncarnationReader, RECREATED, offset};
 use crate::handlers::read::query::ReadRequest;
 use crate::handlers::read::tail::TailEnd;
 use crate::response::compat::Compat;
@@ -81,7 +81,7 @@ pub(super) async fn of(
         .max_messages
         .filter(|most| limit > uncounted && (inherits || stream.message_count > *most));
 
-    let history = History {
+    let reader = IncarnationReader {
         app,
         name: &request.name,
         incarnation: first.incarnation,
@@ -95,14 +95,14 @@ pub(super) async fn of(
     let is_known_boundary =
         limit == tail || limit == first_end || tail_end.is_some_and(|tail_end| tail_end.end.position() == limit);
     let end = if max_messages.is_some() || is_damaged {
-        scan_intact(&history, first_end, tail, fits).await?
+        scan_intact(&reader, first_end, tail, fits).await?
     } else if is_known_boundary {
         limit
     } else {
-        match history.round_down(offset(limit), first.next_offset).await {
+        match reader.round_down(offset(limit), first.next_offset).await {
             // During a rolling upgrade, an older node cannot find boundaries in JSON.
             Err(ReadFailure::OffsetInvalid | ReadFailure::Fault(StreamFault::Damaged { .. })) => {
-                scan_intact(&history, first_end, tail, fits).await?
+                scan_intact(&reader, first_end, tail, fits).await?
             }
             Err(ReadFailure::OffsetTrimmed(_)) => first_end,
             boundary => boundary?.position(),
@@ -122,7 +122,7 @@ pub(super) async fn of(
 
 /// The end of the last message that `fits` and precedes any damage.
 async fn scan_intact(
-    history: &History<'_>,
+    reader: &IncarnationReader<'_>,
     from: u64,
     tail: u64,
     fits: impl Fn(u64, u64) -> bool,
@@ -134,7 +134,7 @@ async fn scan_intact(
         }
         reached == end
     };
-    match history.scan(from, tail, accepts).await {
+    match reader.scan(from, tail, accepts).await {
         Ok(_) | Err(ReadFailure::Fault(StreamFault::Damaged { .. })) => Ok(reached),
         // The response ends with what was read already, and the next request reports the trim.
         Err(ReadFailure::OffsetTrimmed(_)) => Ok(from),

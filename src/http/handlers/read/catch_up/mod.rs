@@ -7,11 +7,11 @@
 //! |---|---|
 //! | `extent` | where a response ends |
 //! | `body` | reads a chunk whenever the client has received the previous one |
-//! | `history` | bounded reads of one incarnation; counting messages backwards |
+//! | `incarnation_reader` | bounded reads of one incarnation; counting messages backwards |
 
 mod body;
 mod extent;
-mod history;
+mod incarnation_reader;
 
 use axum::response::Response;
 use http::Version;
@@ -28,7 +28,7 @@ use crate::state::App;
 
 pub(crate) use body::{buffered, pieces};
 pub(crate) use extent::Limits;
-pub(crate) use history::{History, RECREATED};
+pub(crate) use incarnation_reader::{IncarnationReader, RECREATED};
 
 pub(crate) async fn handle(app: &App, request: &ReadRequest, parts: &Parts) -> Result<Response, Problem> {
     let permit = ResponsePermit::for_read(

@@ -37,20 +37,20 @@ impl Stream {
     /// Whether its policy deletes it by this moment, unless it is written to before.
     #[must_use]
     pub fn is_due_for_deletion(&self, now: Moment) -> bool {
-        let deletion_time = self.record.history.deletion_time(self.record.tail);
+        let deletion_time = self.record.retention.deletion_time(self.record.tail);
         deletion_time.is_some_and(|time| time < now.steady.as_millis())
     }
 
     /// The positions of its own bytes that are kept, in rows or in the cold tier.
     #[must_use]
     pub fn stored(&self) -> Vec<Range<u64>> {
-        ranges::without(self.base()..self.record.tail.position(), &self.record.history.freed())
+        ranges::without(self.base()..self.record.tail.position(), &self.record.retention.freed())
     }
 
     /// Its own bytes before this position are in the cold tier.
     #[must_use]
     pub fn tiered_until(&self) -> u64 {
-        self.record.history.tiered_until
+        self.record.retention.tiered_until
     }
 
     /// The positions that clients can read, with inherited ones.
@@ -86,19 +86,19 @@ impl Stream {
     /// The limits that it was created with, without those of a policy.
     #[must_use]
     pub fn own_retention(&self) -> Retention {
-        self.record.history.own_retention()
+        self.record.retention.own_retention()
     }
 
     /// The limits in effect: its own, or those of its policy.
     #[must_use]
     pub fn retention(&self) -> Retention {
-        self.record.history.window().retention
+        self.record.retention.window().retention
     }
 
     /// The position before which all bytes were written by a time of the steady clock, as far as the record tells.
     #[must_use]
     pub fn written_by(&self, steady: Timestamp) -> u64 {
-        let position = self.record.history.written_by(self.record.tail, steady.as_millis());
+        let position = self.record.retention.written_by(self.record.tail, steady.as_millis());
         position.unwrap_or(0)
     }
 
@@ -117,7 +117,7 @@ impl Stream {
     /// The position of its snapshot.
     #[must_use]
     pub fn snapshot(&self) -> Option<u64> {
-        self.record.history.snapshot
+        self.record.retention.snapshot
     }
 
     /// Whether it is closed.

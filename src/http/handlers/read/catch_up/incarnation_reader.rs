@@ -13,13 +13,13 @@ use crate::state::App;
 pub(crate) const RECREATED: StreamFault = FaultReason::Recreated.fault();
 
 /// One incarnation of a stream. All positions are at or before a tail that the request has seen.
-pub(crate) struct History<'a> {
+pub(crate) struct IncarnationReader<'a> {
     pub(crate) app: &'a App,
     pub(crate) name: &'a StreamName,
     pub(crate) incarnation: Incarnation,
 }
 
-impl History<'_> {
+impl IncarnationReader<'_> {
     /// Reads at least one message. Any replica that has it will do, so only a lagging one waits for the read barrier.
     pub(crate) async fn read(&self, from: u64, max_bytes: u64) -> Result<Held<ReadResult>, ReadFailure> {
         let mut read = Read {

@@ -42,7 +42,7 @@ impl From<Retention> for Limits {
 
 /// Times are milliseconds of the steady clock. Lists are packed, because every append copies the record.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct History {
+pub(crate) struct RetentionState {
     /// The first position that clients can read.
     #[prost(uint64, tag = "1")]
     pub(crate) earliest: u64,
@@ -97,7 +97,7 @@ pub(crate) struct History {
     pub(crate) deletes_when_empty: bool,
 }
 
-impl History {
+impl RetentionState {
     pub(crate) fn limits(&self) -> Limits {
         self.own_limits.or(self.policy_limits).unwrap_or_default()
     }
