@@ -85,9 +85,13 @@ fn fields(schema: &mut Schema) -> impl Iterator<Item = (&String, &mut Schema)> {
     properties.map(|(name, field)| (name, field.try_into().expect("a schema")))
 }
 
-/// Removes what is peculiar to Rust: formats such as `uint64`, and the layout of comments.
+/// Removes what is peculiar to Rust: formats such as `uint64`, and the layout of comments. Generators take an integer without a
+/// format for 32 bits.
 fn tidy(schema: &mut Schema) {
-    schema.remove("format");
+    let format = schema.remove("format");
+    if format.is_some_and(|format| format.as_str().is_some_and(|name| name.contains("int"))) {
+        schema.insert("format".to_owned(), json!("int64"));
+    }
     if let Some(Value::String(text)) = schema.get_mut("description") {
         *text = text.trim_end_matches('.').replace('\n', " ");
     }
@@ -124,7 +128,7 @@ fn path_parameter(name: &str) -> Option<Value> {
         "" => return None,
         "group" | "node" => {
             parameter["description"] = json!(format!("The {name}'s id"));
-            parameter["schema"] = json!({"type": "integer", "minimum": 0});
+            parameter["schema"] = json!({"type": "integer", "format": "int64", "minimum": 0});
         }
         "name" => parameter["description"] = json!("The token's name"),
         _ => {}

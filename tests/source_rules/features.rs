@@ -1,14 +1,13 @@
-//! `cargo test` reuses everything that `cargo run` has built.
+//! A plain `cargo build --release` gives the production binary.
 //!
-//! Cargo builds a crate again, and all that depend on it, if a test's dependency turns on another of its features. So this package
-//! lists those as ordinary dependencies. As a default member, it adds their features to every build in the root. It has no library,
-//! so Cargo does not build them for `cargo run`. A build with `--package weir`, as for production, has none of these features.
+//! Cargo turns on a dependency's feature if any package of the build asks for it. So no default member may ask for more than the
+//! program does.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// The other projects' crates that the default members need, each with its features.
-fn dependencies(kinds: &str) -> BTreeSet<String> {
+/// The other projects' crates that a build with these arguments needs, each with its features.
+fn dependencies(arguments: &[&str]) -> BTreeSet<String> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
     cargo.args([
@@ -17,9 +16,9 @@ fn dependencies(kinds: &str) -> BTreeSet<String> {
         "--color=never",
         "--prefix=none",
         "--format={p} {f}",
-        "--edges",
-        kinds,
+        "--edges=normal,build",
     ]);
+    cargo.args(arguments);
     let output = cargo.output().expect("cargo starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let tree = String::from_utf8_lossy(&output.stdout);
@@ -28,9 +27,9 @@ fn dependencies(kinds: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn tests_change_no_features_of_dependencies() {
-    let of_program = dependencies("normal,build");
-    let of_tests = dependencies("normal,build,dev");
-    let added = Vec::from_iter(of_tests.difference(&of_program));
-    assert!(added.is_empty(), "tests/source_rules/Cargo.toml lacks {added:#?}");
+fn plain_build_has_only_the_features_of_the_program() {
+    let of_program = dependencies(&["--package=weir"]);
+    let of_plain_build = dependencies(&[]);
+    let added = Vec::from_iter(of_plain_build.difference(&of_program));
+    assert!(added.is_empty(), "a plain build also has {added:#?}");
 }
