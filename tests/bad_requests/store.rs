@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use reqwest::blocking::{Client, Response};
 use serde_json::Value;
-use weir_storage::{RedbOptions, RedbStorage, Storage as _};
+use weir_storage::contract::Queries as _;
+use weir_storage::{RedbOptions, RedbStorage};
 use weir_test_kit::requests::http;
 use weir_test_kit::server::Server;
 

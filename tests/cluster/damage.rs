@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 use reqwest::blocking::Client;
 use weir_protocol::StreamName;
-use weir_storage::{Moment, RedbOptions, RedbStorage, Storage as _};
+use weir_storage::contract::Storage as _;
+use weir_storage::{Moment, RedbOptions, RedbStorage};
 use weir_test_kit::announce;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::process::{Process, program};
@@ -276,7 +277,7 @@ fn count_whole_streams(store: &Path, contents: &Contents) -> usize {
     };
     let whole = contents.iter().filter(|(name, data)| {
         let head = copied.head(&StreamName::new(name.as_str()).unwrap(), Moment::default());
-        head.is_ok_and(|head| head.total_bytes == data.len() as u64)
+        head.is_ok_and(|head| head.value.total_bytes == data.len() as u64)
     });
     whole.count()
 }
