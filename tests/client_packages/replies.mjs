@@ -229,6 +229,12 @@ await describe("replies", () => {
     assert.deepEqual([[...lost], (await readReply(weir, name)).state], [["HEAD", "PUT", "POST"], "stopped"])
   })
 
+  test("a stop fails if the storage is too full for its mark", async () => {
+    const full = () => Response.json({ type: "urn:weir:problem:storage-full" }, { status: 507 })
+    const client = faulty((_, { method }) => (method === "PUT" ? full() : undefined), { retryForMs: 0 })
+    await assert.rejects(stop(client, newName(), RELAY), { type: "storage-full" })
+  })
+
   test("a stop needs no right to create", async () => {
     assert.equal((await stop(new Weir({ nodes, token: jwt(600, "read+append:tests") }), newName(), RELAY)).status, 204)
   })

@@ -586,6 +586,19 @@ class Outages(ReplyCase):
         self.assertEqual((lost, weir.head(self.name).closed), (["HEAD", "PUT", "POST"], True))
 
     @with_client
+    async def test_stop_fails_if_the_storage_is_too_full_for_its_mark(self):
+        def refuse_creates(exchange):
+            if exchange.command == "PUT":
+                exchange.refuse(507, "storage-full")
+
+        async with AsyncWeir(
+            self.enterContext(Gateway(NODES[0], refuse_creates)).url, token=TOKEN, retry_for=0
+        ) as client:
+            with self.assertRaises(WeirError) as raised:
+                await ai.stop(client, self.name, mode="relay")
+        self.assertEqual(raised.exception.type, "storage-full")
+
+    @with_client
     async def test_unstored_reply_stops_if_nobody_reads_its_response(self):
         async with AsyncWeir(self.enterContext(Gateway(NODES[0], drop)).url, retry_for=0) as client:
             handler = asyncio.create_task(self.respond(client, on_unstored=lambda _: handler.cancel()))

@@ -44,7 +44,7 @@ async def leave_stop_mark(connection: Connection, name: str) -> None:
     try:
         await put(connection, name, {"content_type": STOP_MARK_TYPE, "closed": True, "ttl_seconds": ttl_seconds})
     except WeirError as error:
-        if is_transient(error) and error.type != "storage-full":
+        if is_transient(error):
             raise
         # The reply's create came first, or the token or a quota allows no mark.
         await close_if_exists(connection, name)

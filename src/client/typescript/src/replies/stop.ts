@@ -33,8 +33,7 @@ async function leaveStopMark(weir: Weir, name: string, signal?: AbortSignal): Pr
   try {
     await weir.create(name, { contentType: STOP_MARK_TYPE, closed: true, ttlSeconds, signal })
   } catch (error) {
-    const isRefusal = error instanceof WeirError && (error.type === "storage-full" || !isTransient(error))
-    if (!isRefusal) throw error
+    if (!(error instanceof WeirError) || isTransient(error)) throw error
     // The reply's create came first, or the token or a quota allows no mark.
     await closeIfExists(weir, name, signal)
   }
