@@ -51,7 +51,9 @@ export class Replies {
    * Writes a reserved reply, and returns how it has ended. Rejects if the model or Weir fails. It starts no model, and rejects, for a
    * second attempt (`stream-exists`) and for a reply that is gone (`stream-not-found`).
    */
-  async write<Event = unknown>(name: string, generate: Generate<Event>, options: WriteReplyOptions<Event> = {}): Promise<EndState> {
+  write(name: string, generate: Generate): Promise<EndState>
+  write<Event = unknown>(name: string, generate: Generate<Event>, options?: WriteReplyOptions<Event>): Promise<EndState>
+  async write<Event>(name: string, generate: Generate<Event>, options: WriteReplyOptions<Event> = {}): Promise<EndState> {
     checkGenerate(generate)
     const errors: unknown[] = []
     const onFinish = finisher(name, checked(options))
