@@ -109,15 +109,17 @@ for (const { title, web, worker } of RECIPES) {
   })
 }
 
-test("Gunicorn stops listening and drains although a page keeps reading", async (context) => {
+test("Gunicorn stops listening at once, and drains although a page keeps reading", async (context) => {
   const [old, next] = await Promise.all([startProgram(gunicorn, PORT), startProgram(gunicorn, NEXT_PORT)])
   context.after(() => Promise.all([old.kill(), next.kill()]))
   const id = randomUUID()
   const page = show(ask, `http://127.0.0.1:${PORT}/replies/${id}`, words(5000))
   await page.grows()
   old.signal("SIGTERM", { withChildren: false })
-  const isRefused = (error) => error.cause?.code === "ECONNREFUSED"
-  await until(() => fetch(`http://127.0.0.1:${PORT}/`, { signal: AbortSignal.timeout(500) }).then(() => false, isRefused))
+  // A connection that the worker accepts and never serves would be reset, and its question lost.
+  const tryRequest = () => fetch(`http://127.0.0.1:${PORT}/`).then(() => undefined, (error) => error.cause?.code)
+  await until(async () => (await tryRequest()) === "ECONNREFUSED")
+  assert.equal(page.reply.state, "streaming")
   await fetch(`http://127.0.0.1:${NEXT_PORT}/replies/${id}`, { method: "DELETE" })
   await old.ended
   page.reply.close()
@@ -155,6 +157,16 @@ weir.replies.reserve(name); threading.Thread(target=lambda: print('ended as', ${
   assert.deepEqual(savedByDjango(id), ["complete"])
 })
 
+test("outside a request, a reply leaves its caller's connection alone, and write refuses a transaction", async () => {
+  const code = `import django; django.setup(); from project.blocking_views import *; from django.db import connection, transaction
+Answer.objects.count(); before = connection.connection; list(weir.replies.begin('replies/${randomUUID()}', list).body)
+print('is kept:', connection.connection is before); transaction.atomic(weir.replies.write)('a', list, on_finish=print)`
+  const program = start(`cd recipes\n${setUp}\npython -c "${code}"`, variables)
+  await program.ended
+  assert.match(program.output, /is kept: True/)
+  assert.match(program.output, /call write outside of Django's transaction/)
+})
+
 test("React shows a reply once, although its strict mode runs each effect twice", async (context) => {
   const backend = await startProgram(express, PORT)
   context.after(() => backend.kill())
@@ -182,7 +194,9 @@ test("Django's ORM works in models and callbacks, which return their connections
       assert.deepEqual([await page.reply.ended, page.text], ["complete", "traced "])
     }
     const report = async () => (await fetch(`http://127.0.0.1:${PORT}/report`)).json()
-    await eventually(async () => assert.deepEqual(await report(), { open_connections: 0, traced_callbacks: 3 }))
+    // This page waits for a reply that never begins, until the backend is killed.
+    fetch(`http://127.0.0.1:${PORT}/wait/${randomUUID()}`).catch(() => {})
+    await eventually(async () => assert.deepEqual(await report(), { open_connections: 0, traced_callbacks: 3, waiting: 1 }))
     await backend.kill()
   }
 })
@@ -208,10 +222,10 @@ test("AG-UI's own client gets one end for each run, an approval, and a run again
   const proxy = await startProxy(home, [PORT])
   const newAgent = (content) => new HttpAgent({ url: `${proxy.origin}/ag-ui`, initialMessages: [{ id: "1", role: "user", content }] })
   const lastText = (agent) => (agent.messages.at(-1).role === "assistant" ? agent.messages.at(-1).content : undefined)
-  async function endsOf(agent, parameters) {
+  async function endsOf(agent, parameters, silenceMs) {
     const ends = []
     const subscriber = { onRunFinishedEvent: ({ outcome }) => void ends.push(outcome), onRunErrorEvent: () => void ends.push("error") }
-    await runToEnd(agent, { runId: randomUUID(), ...parameters }, subscriber)
+    await runToEnd(agent, { runId: randomUUID(), ...parameters }, subscriber, silenceMs)
     return ends
   }
 
@@ -221,6 +235,16 @@ test("AG-UI's own client gets one end for each run, an approval, and a run again
   proxy.cut()
   assert.deepEqual([await ends, cut.messages.map(({ content }) => content)], [["success"], [words(20), `${words(20)} `]])
   assert.deepEqual(await endsOf(newAgent("please fail")), ["error"])
+
+  const silent = newAgent(words(10))
+  let connections = 0
+  silent.fetch = async (url, init) => {
+    const response = await fetch(url, init)
+    if (connections++) return response
+    const start = (controller) => init.signal.addEventListener("abort", () => controller.error(init.signal.reason))
+    return new Response(new ReadableStream({ start }), response)
+  }
+  assert.deepEqual([await endsOf(silent, {}, 5000), lastText(silent)], [["success"], `${words(10)} `])
 
   const runId = randomUUID()
   const [asking, reloaded] = [newAgent("order"), newAgent("order")]
@@ -235,5 +259,7 @@ test("AG-UI's own client gets one end for each run, an approval, and a run again
     const ends = endsOf(agent, { runId })
     if (!isEarly) await until(() => lastText(agent)).then(stop)
     assert.deepEqual(await ends, ["cancelled"])
+    // After a reload, the agent may have another thread's id.
+    assert.deepEqual(await endsOf(newAgent(words(1000)), { runId }), ["cancelled"])
   }
 })

@@ -17,6 +17,7 @@ trace = ContextVar("trace", default="lost")
 question = ContextVar("question")
 opened = []
 callbacks = []
+waiting = set()
 
 
 def traced(respond):
@@ -73,8 +74,24 @@ async def async_save(*arguments):
 
 
 @transaction.non_atomic_requests
+def blocking_wait(request, reply):
+    waiting.add(reply)
+    response = views.ReplyView().get(request, reply)
+    waiting.remove(reply)
+    return response
+
+
+async def async_wait(request, reply):
+    waiting.add(reply)
+    response = await views.ReplyView().get(request, reply)
+    waiting.remove(reply)
+    return response
+
+
+@transaction.non_atomic_requests
 def report(_):
-    return JsonResponse({"open_connections": count_open(), "traced_callbacks": callbacks.count("traced")})
+    traced = callbacks.count("traced")
+    return JsonResponse({"open_connections": count_open(), "traced_callbacks": traced, "waiting": len(waiting)})
 
 
 kind = os.environ["VIEWS"]
@@ -84,4 +101,5 @@ views.run_model, views.save = {"blocking": (blocking_model, blocking_save), "asy
 ask = views.ReplyView.post
 if kind == "blocking":
     views.ReplyView.post = ask_slowly
-urlpatterns = [*views.urlpatterns, path("report", report)]
+wait = {"blocking": blocking_wait, "async": async_wait}[kind]
+urlpatterns = [*views.urlpatterns, path("report", report), path("wait/<reply>", wait)]

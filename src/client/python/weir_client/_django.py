@@ -8,6 +8,7 @@ which it finds in the context variables of asgiref.
 import asyncio
 import contextlib
 import sys
+import traceback
 from collections.abc import Callable, Iterator
 from contextvars import Context, ContextVar, copy_context
 from functools import cache
@@ -30,19 +31,33 @@ def closing_connections(work: Callable[..., T], *arguments: object) -> T:
         close_connections()
 
 
+def is_called_by(module: str) -> bool:
+    return is_in_use() and any(frame.f_globals.get("__name__") == module for frame, _ in traceback.walk_stack(None))
+
+
+def is_in_view() -> bool:
+    """That includes the middleware."""
+    return is_called_by("django.core.handlers.base")
+
+
 def release_request_connections() -> None:
     """
-    Call it in a request's thread when its response begins. That lasts until the callbacks have returned, which need connections of
-    their own. A test runs its request inside a transaction.
+    Call it in a request's thread, before that waits for a reply. Other replies' callbacks need connections of their own meanwhile.
+    A test runs its request inside a transaction.
     """
-    if is_in_use():
-        for connection in sys.modules["django.db"].connections.all(initialized_only=True):
-            if not connection.in_atomic_block:
-                connection.close()
+    for connection in sys.modules["django.db"].connections.all(initialized_only=True):
+        if not connection.in_atomic_block:
+            connection.close()
 
 
-async def release_async_request_connections() -> None:
-    if sync := asgiref_of_server():
+async def release_if_sent_by_django() -> None:
+    """The same for a body that an async server reads."""
+    if (sync := asgiref_of_server()) and is_called_by("django.core.handlers.asgi") and not is_in_view():
+        await sync.sync_to_async(release_request_connections)()
+
+
+async def release_if_in_async_view() -> None:
+    if (sync := asgiref_of_server()) and is_in_view():
         await sync.sync_to_async(release_request_connections)()
 
 
@@ -80,14 +95,11 @@ def own_thread() -> Iterator[None]:
             executor.shutdown(wait=False)
 
 
-def on_commit(callback: Callable[[], None]) -> None:
-    """Calls back when other threads can see what this one has written. With `ATOMIC_REQUESTS`, that is after the view."""
+def open_transaction() -> Any:
+    """The connection whose transaction hides the calling thread's writes from other threads, if any."""
     connections = sys.modules["django.db"].connections.all(initialized_only=True) if is_in_use() else []
-    # The last database has the outermost transaction.
-    if atomic := [connection for connection in connections if connection.in_atomic_block]:
-        atomic[-1].on_commit(callback)
-    else:
-        callback()
+    # With `ATOMIC_REQUESTS`, the last database has the outermost one.
+    return next((connection for connection in reversed(connections) if connection.in_atomic_block), None)
 
 
 def is_in_use() -> bool:

@@ -1,19 +1,46 @@
 /** Runs an `HttpAgent` of AG-UI. After a lost connection, it asks for the same run again, and so starts no second agent. */
-export async function runToEnd(agent, parameters = {}, subscriber = {}) {
+export async function runToEnd(agent, parameters = {}, subscriber = {}, silenceMs = 45_000) {
   const runId = parameters.runId ?? crypto.randomUUID()
   const { messages, state } = structuredClone({ messages: agent.messages, state: agent.state })
+  const ownFetch = agent.fetch
   let hasEnded = false
+  let failures = 0
   const onEvent = (details) => {
+    failures = 0
     hasEnded ||= ["RUN_FINISHED", "RUN_ERROR"].includes(details.event.type)
     return subscriber.onEvent?.(details)
   }
-  for (let attempt = 1; ; attempt++) {
+  for (;;) {
+    const watch = watchSilence(ownFetch, silenceMs)
+    agent.fetch = watch.fetch
     const error = await agent.runAgent({ ...parameters, runId }, { ...subscriber, onEvent }).then(() => undefined, (error) => error)
+    agent.fetch = ownFetch
+    watch.end()
     if (hasEnded) return
-    if (attempt === 10) throw error ?? new Error("The connection keeps breaking.")
+    if (++failures === 10) throw error ?? new Error("The backend cannot be reached.")
     await new Promise((resolve) => setTimeout(resolve, 1000))
     // The run comes from its beginning, with all of its messages and of its changes to the state.
     agent.setMessages(messages)
     agent.setState(state)
   }
+}
+
+/** The backend sends comments while the agent is silent, so a longer silence means that the connection is dead. */
+function watchSilence(fetch, silenceMs) {
+  const silence = new AbortController()
+  let timer
+  function restart() {
+    clearTimeout(timer)
+    timer = setTimeout(() => silence.abort(new Error("The connection is silent.")), silenceMs)
+  }
+  function transform(chunk, controller) {
+    restart()
+    controller.enqueue(chunk)
+  }
+  async function watchedFetch(url, init) {
+    restart()
+    const response = await fetch(url, { ...init, signal: AbortSignal.any([init.signal, silence.signal]) })
+    return new Response(response.body?.pipeThrough(new TransformStream({ transform })), response)
+  }
+  return { fetch: watchedFetch, end: () => clearTimeout(timer) }
 }

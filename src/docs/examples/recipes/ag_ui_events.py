@@ -22,7 +22,8 @@ class Run:
     def __init__(self, run: RunAgentInput) -> None:
         self._ids = {"threadId": run.thread_id, "runId": run.run_id}
         # What must be sent before the run may finish, the most urgent last.
-        self._owed: list[Event] = [{"type": "RUN_STARTED", **self._ids}]
+        self._owed: list[Event] = []
+        self._has_started = False
         self._last: Event | None = None
 
     def add(self, event: Event) -> list[Event]:
@@ -30,6 +31,8 @@ class Run:
         if event["type"] in ("RUN_FINISHED", "RUN_ERROR"):
             self._last = self._last or event
             return []
+        if event["type"] == "RUN_STARTED":
+            self._has_started = True
         self._owed = [owed for owed in self._owed if not owed.items() <= event.items()]
         if event["type"] in ENDS:
             end, field = ENDS[event["type"]]
@@ -41,7 +44,8 @@ class Run:
         if state == "complete":
             return [self._last or finished]
         if state == "stopped":
-            return [*reversed(self._owed), {**finished, "outcome": {"type": "cancelled"}}]
+            start = [] if self._has_started else [{"type": "RUN_STARTED", **self._ids}]
+            return [*start, *reversed(self._owed), {**finished, "outcome": {"type": "cancelled"}}]
         return [{"type": "RUN_ERROR", "code": state, "message": f"The reply has ended as {state}."}]
 
 

@@ -1,11 +1,11 @@
 // A worker of BullMQ, which writes the replies that fastify.ts has reserved.
-import { Worker, type Job } from "bullmq"
+import { UnrecoverableError, Worker, type Job } from "bullmq"
 import { WeirError } from "weir-client"
 import { runModel, save, weir } from "./backend.ts"
 
 /** Stands for whatever a job does before its model runs. */
 function prepare(question: string): string {
-  if (!question.trim()) throw new Error("The question is empty.")
+  if (!question.trim()) throw new UnrecoverableError("The question is empty.")
   return question
 }
 

@@ -16,7 +16,9 @@ app.get("/weir-page.js", (_, reply) => reply.type("text/javascript").send(pageSc
 app.post<Route & { Body: { question: string } }>("/replies/:id", async (request, reply) => {
   const name = replyName(request.params.id)
   await weir.replies.reserve(name)
-  await queue.add("answer", { name, question: request.body.question }, { attempts: 3, backoff: 1000 })
+  // The attempts span four minutes, so that a reply is saved after an outage of the database.
+  const retries = { attempts: 9, backoff: { type: "exponential", delay: 1000 } }
+  await queue.add("answer", { name, question: request.body.question }, retries)
   return reply.code(202).send()
 })
 

@@ -1,5 +1,8 @@
 """Gunicorn reads this file from its working directory."""
 
+import os
+import signal
+import socket
 import sys
 from typing import Any
 
@@ -7,9 +10,19 @@ threads = 200
 timeout = 60
 
 
-def post_fork(server: Any, worker: Any) -> None:
+def post_worker_init(worker: Any) -> None:
     # How long the worker waits for open responses. The master process keeps its own 30 seconds.
     worker.cfg.set("graceful_timeout", 5)
+
+    def stop_listening(*arguments: Any) -> None:
+        worker.handle_exit(*arguments)
+        # A proxy sends a refused request to another backend. Gunicorn fails if a socket is closed, so it gets an unused one.
+        with socket.create_server(("127.0.0.1", 0)) as unused:
+            unused.setblocking(False)
+            for listener in worker.sockets:
+                os.dup2(unused.fileno(), listener.fileno())
+
+    signal.signal(signal.SIGTERM, stop_listening)
 
 
 def worker_exit(server: Any, worker: Any) -> None:

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Unpack, cast
 
 from .._connection import checked
+from .._django import release_if_in_async_view
 from .._streams import Batch
 from .._tasks import start_task
 from .backend import Backend, OnError
@@ -73,6 +74,7 @@ class AsyncReplies:
 
     async def resume(self, name: str | None, **options: Unpack[ResumeReplyOptions]) -> Response:
         """Returns the events after `last_event_id` as server-sent events. The status is 204 if the page has seen the end, or there is no name."""
+        await release_if_in_async_view()
         return await resume(self._backend, name, checked(options, ResumeReplyOptions))
 
     async def stop(self, name: str | None) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar, Unpack
 
-from .._django import on_commit, release_request_connections
+from .._django import is_in_view, open_transaction, release_request_connections
 from .._runner import Runner, call_in_thread
 from .._tasks import start_task
 from .api import AsyncReplies, begin, check_generate, worker_draft, write
@@ -22,6 +22,8 @@ from .thread_model import ThreadModel
 T = TypeVar("T")
 
 CALLBACKS = ("on_end", "on_error", "on_finish", "on_unstored")
+# A transaction that is rolled back tells nobody.
+COMMIT_SECONDS = 10
 
 # The reply whose model the calling thread runs.
 _writing: ContextVar[Draft] = ContextVar("weir_client_writing")
@@ -53,10 +55,14 @@ class Replies:
         check_generate(generate)
         runner, replies = self._of_process()
         committed = runner.threads.new_event()
-        on_commit(committed.set)
-        start = ThreadModel(runner, generate, self, committed).start_in_thread
-        response = runner.run(lambda: begin(replies._backend, name, start, in_threads(options)))
-        return self._blocking(runner, response, committed.set)
+        if transaction := open_transaction():
+            transaction.on_commit(committed.set)
+        else:
+            committed.set()
+        wait = partial(committed.wait, COMMIT_SECONDS)
+        start = ThreadModel(runner, generate, self, wait).start_in_thread
+        response = runner.run(lambda: begin(replies._backend, name, start, in_threads(options, wait)))
+        return self._blocking(runner, response)
 
     def reserve(self, name: str, **options: Unpack[ReserveReplyOptions]) -> None:
         self._run(lambda replies: replies.reserve(name, **options))
@@ -69,6 +75,8 @@ class Replies:
     ) -> EndState:
         """The model runs in the calling thread."""
         check_generate(generate)
+        if options.get("on_finish") and open_transaction():
+            raise ValueError("call write outside of Django's transaction, as on_finish has a connection of its own")
         runner, replies = self._of_process()
         errors: list[Exception] = []
         draft = worker_draft(replies._backend, name, in_threads(options), errors.append)
@@ -97,6 +105,8 @@ class Replies:
         return tasks[0].result() if tasks[0].done() else runner.run(lambda: tasks[0])
 
     def resume(self, name: str | None, **options: Unpack[ResumeReplyOptions]) -> BlockingResponse:
+        if is_in_view():
+            release_request_connections()
         runner, replies = self._of_process()
         return self._blocking(runner, runner.run(lambda: replies.resume(name, **in_threads(options))))
 
@@ -121,23 +131,28 @@ class Replies:
         runner, replies = self._of_process()
         return runner.run(lambda: work(replies))
 
-    def _blocking(
-        self, runner: Runner, response: Response, on_read: Callable[[], None] = lambda: None
-    ) -> BlockingResponse:
-        body = self._iterate(runner, response, on_read)
+    def _blocking(self, runner: Runner, response: Response) -> BlockingResponse:
+        body = self._iterate(runner, response, is_for_request=is_in_view())
         return BlockingResponse(status=response.status, headers=response.headers, body=body)
 
-    def _iterate(self, runner: Runner, response: Response, on_read: Callable[[], None]) -> Generator[bytes, None, None]:
+    def _iterate(self, runner: Runner, response: Response, is_for_request: bool) -> Generator[bytes, None, None]:
         """As a method, it keeps the client running."""
         runner.check()
         check_reader()
-        release_request_connections()
-        on_read()
+        if is_for_request and not is_in_view():
+            release_request_connections()
         if isinstance(response, RelayedResponse):
             yield from response.blocking_body(runner.threads.new_latch)
         else:
             yield from runner.iterate(response.body)
 
 
-def in_threads(options: Any) -> Any:
-    return options | {name: partial(call_in_thread, options[name]) for name in CALLBACKS if options.get(name)}
+def in_threads(options: Any, wait: Callable[[], object] = lambda: None) -> Any:
+    """The callbacks for a reply's end run when `wait` has returned."""
+
+    def call(name: str, argument: object) -> object:
+        if name in ("on_end", "on_finish"):
+            wait()
+        return options[name](argument)
+
+    return options | {name: partial(call_in_thread, partial(call, name)) for name in CALLBACKS if options.get(name)}

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Callable, Generator
 from contextlib import aclosing
 
 from .._connection import log_error_once
-from .._django import release_async_request_connections
+from .._django import release_if_sent_by_django
 from .._threads import Latch, call_soon
 
 # While a page is this far behind, nothing more is kept for it.
@@ -90,7 +90,7 @@ class PageBuffer:
         if self._loop.is_closed():
             raise RuntimeError(ENDED_LOOP)
         async with aclosing(pieces):
-            await release_async_request_connections()
+            await release_if_sent_by_django()
             async for piece in pieces:
                 yield piece
 

@@ -1,7 +1,6 @@
 """Runs a model that blocks, and hands its events to the client's loop."""
 
 import asyncio
-import threading
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Self
@@ -16,8 +15,6 @@ from .events import message_of
 
 # The model goes on without waiting for the loop, until it has handed over this much.
 AHEAD_BYTES = 32 * 1024
-# A transaction that is rolled back tells nobody.
-COMMIT_SECONDS = 10
 
 
 class ThreadModel:
@@ -28,14 +25,14 @@ class ThreadModel:
         runner: Runner,
         generate: Callable[[], Iterable[object]],
         client: object,
-        committed: threading.Event | None = None,
+        wait: Callable[[], object] = lambda: None,
     ) -> None:
-        """The model begins when `committed` is set."""
+        """The model begins when `wait` has returned."""
         self._runner = runner
         self._generate = generate
         # A client stops once nothing refers to it.
         self._client = client
-        self._committed = committed
+        self._wait = wait
         self._draft: Draft | None = None
         self._is_decided = asyncio.Event()
         self._has_ended = asyncio.Event()
@@ -105,10 +102,9 @@ class ThreadModel:
             call_soon(self._runner.loop, partial(self._finish, RuntimeError(f"the model has raised {error!r}")))
 
     def _copy(self, draft: Draft) -> None:
-        if self._committed and not self._committed.is_set():
-            self._committed.wait(COMMIT_SECONDS)
-            if draft.is_aborted():
-                return
+        self._wait()
+        if draft.is_aborted():
+            return
         result = self._generate()
         if isinstance(result, str | bytes | Mapping) or not isinstance(result, Iterable):
             raise TypeError(f"generate must return an iterable of events, not a {type(result).__name__}")
