@@ -44,7 +44,7 @@ impl Service {
                 &ListFilter::All,
                 Consistency::Linearizable,
             );
-            let page = Box::pin(page).await.map_err(|fault| SubscriptionFailure::from(fault))?;
+            let page = Box::pin(page).await.map_err(SubscriptionFailure::from)?;
             let matching = page
                 .streams
                 .iter()

@@ -152,7 +152,7 @@ pub(crate) fn prunable(foreign: &[ObjectId], lost_bytes: u64) -> Result<Vec<Obje
 
 #[cfg(test)]
 mod tests {
-    use weir_storage::split::BucketOwnership;
+    use weir_storage::split::Ownership;
 
     use super::Disposition::{Delete, Fence, Forget, Keep};
     use super::Reason::{Backup, Foreign, Grace, LastCopy, Live, Split};
@@ -188,7 +188,7 @@ mod tests {
 
     fn backup(facts: &mut GroupFacts) {
         facts.state.held_until = NOW_MS + 1;
-        facts.lease = Lease::in_store(&BucketOwnership::default(), &facts.state, NOW_MS);
+        facts.lease = Lease::in_store(&Ownership::default(), &facts.state, NOW_MS);
     }
 
     fn shared(facts: &mut GroupFacts) {
