@@ -1,13 +1,15 @@
-//! A node's disk: an ext4 file system in an image of its own. It can lose power, fill up, slow down or refuse writes
-//! without affecting anything else.
+//! A node's disk: an ext4 file system in an image of its own, or on a modelled cloud volume. It can lose power, fill up,
+//! slow down or refuse writes without affecting anything else.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 
 use super::command::run;
 use super::error::Error;
 use super::scratch;
+use super::volume::Volume;
 
 /// Size of the disk. A node prepares three journal segments of 64 MiB before it serves.
 const DISK_BYTES: u64 = 768 << 20;
@@ -29,6 +31,7 @@ pub(crate) enum LastBreath {
 pub(crate) struct Disk {
     node: u32,
     scratch: PathBuf,
+    volume: Option<Arc<Volume>>,
 }
 
 /// A frozen file system. Dropping this thaws it, because not even SIGKILL ends a process that waits for it.
@@ -44,19 +47,20 @@ impl Drop for Frozen {
 }
 
 impl Disk {
-    /// Creates and mounts the image.
+    /// Creates and mounts the file system. With `volumes`, it lies on a modelled cloud volume, whose data is in that folder.
     ///
     /// # Errors
     /// When there are no loop devices, or no ext4.
-    pub(crate) async fn make(scratch: &Path, node: u32) -> Result<Self, Error> {
-        let disk = Self {
+    pub(crate) async fn make(scratch: &Path, node: u32, volumes: Option<&Path>) -> Result<Self, Error> {
+        let mut disk = Self {
             node,
             scratch: scratch.to_owned(),
+            volume: None,
         };
-        let image = disk.image();
-        let file = fs::File::create(&image).map_err(Error::io(image.display()))?;
-        file.set_len(DISK_BYTES).map_err(Error::io(image.display()))?;
-        run("mkfs.ext4", &["-q", "-F", "-m", "0", &text(&image)]).await?;
+        match volumes {
+            Some(folder) => disk.volume = Some(Arc::new(Volume::create(folder).await?)),
+            None => create_image(&disk.image()).await?,
+        }
         let mount = disk.mount_point();
         fs::create_dir(&mount).map_err(Error::io(mount.display()))?;
         disk.mount().await?;
@@ -69,6 +73,14 @@ impl Disk {
         self.scratch.join(format!("{run}-n{}.img", self.node))
     }
 
+    /// The file or device that has the file system.
+    fn source(&self) -> String {
+        match &self.volume {
+            Some(volume) => volume.device.clone(),
+            None => text(&self.image()),
+        }
+    }
+
     /// The mount point.
     pub(crate) fn mount_point(&self) -> PathBuf {
         self.scratch.join(format!("n{}", self.node))
@@ -79,10 +91,9 @@ impl Disk {
     /// # Errors
     /// When it cannot be mounted.
     pub(crate) async fn mount(&self) -> Result<(), Error> {
-        let (image, point) = (text(&self.image()), text(&self.mount_point()));
-        run("mount", &["-t", "ext4", "-o", "loop", &image, &point])
-            .await
-            .map(drop)
+        // `mount` attaches an image to a loop device by itself.
+        let (source, point) = (self.source(), text(&self.mount_point()));
+        run("mount", &["-t", "ext4", &source, &point]).await.map(drop)
     }
 
     /// Unmounts the file system, which also drops its page cache. Nothing may use it.
@@ -178,7 +189,7 @@ impl Disk {
         self.unmount().await?;
         // Exit code 1 means that errors were corrected, such as the mark that the file system was aborted.
         let script = "e2fsck -p \"$0\" || [ $? -eq 1 ] || e2fsck -y \"$0\" || [ $? -eq 1 ]";
-        run("sh", &["-c", script, &text(&self.image())]).await?;
+        run("sh", &["-c", script, &self.source()]).await?;
         self.mount().await
     }
 
@@ -208,6 +219,12 @@ impl Disk {
         let list = run("findmnt", &["-n", "-o", "MAJ:MIN", &text(&self.mount_point())]).await?;
         Ok(list.trim().to_owned())
     }
+}
+
+async fn create_image(image: &Path) -> Result<(), Error> {
+    let file = fs::File::create(image).map_err(Error::io(image.display()))?;
+    file.set_len(DISK_BYTES).map_err(Error::io(image.display()))?;
+    run("mkfs.ext4", &["-q", "-F", "-m", "0", &text(image)]).await.map(drop)
 }
 
 const SHUTDOWN: &str = "import contextlib,fcntl,os,signal,struct,sys

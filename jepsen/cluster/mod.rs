@@ -5,6 +5,7 @@
 //! | `sandbox` | The namespaces of a run, which remove everything when they end |
 //! | `scratch` | The run's folder, and the removal of what dead runs left |
 //! | `disk` | A node's own file system on a loop device |
+//! | `volume` | A device with the speed of a cloud's volume |
 //! | `node` | One process: start, kill, pause, shutdown |
 //! | `binary` | Finds or builds the program to test |
 //! | `certificates` | The certificate of nodes that encrypt |
@@ -25,6 +26,7 @@ pub(crate) mod node;
 pub(crate) mod plain;
 pub(crate) mod sandbox;
 pub(crate) mod scratch;
+mod volume;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -95,6 +97,8 @@ pub(crate) struct Setup {
     pub(crate) faketime: Option<PathBuf>,
     /// Whether nodes in namespaces get a disk of their own.
     pub(crate) has_disks: bool,
+    /// The folder for the data of these disks, if they are to be modelled cloud volumes.
+    pub(crate) volumes: Option<PathBuf>,
     /// Whether the nodes have a cold tier.
     pub(crate) has_tier: bool,
     /// The folder for MinIO, if that is to serve the bucket.
@@ -188,7 +192,7 @@ impl Cluster {
         let mut node = match setup.place {
             Place::Namespaces => {
                 let disk = match setup.has_disks {
-                    true => Some(Disk::make(&setup.scratch, id).await?),
+                    true => Some(Disk::make(&setup.scratch, id, setup.volumes.as_deref()).await?),
                     false => None,
                 };
                 launch.namespace = Some(wire::namespace(&setup.scratch, id as usize));

@@ -56,7 +56,7 @@ pub(crate) struct Node {
     pub(crate) disk: Option<Disk>,
     /// The file with the offset of its clock, if the clock can be changed.
     pub(crate) clock: Option<PathBuf>,
-    launch: Launch,
+    launch: parking_lot::Mutex<Launch>,
     data_dir: PathBuf,
     log: PathBuf,
     process: Mutex<Process>,
@@ -108,7 +108,7 @@ impl Node {
             addresses,
             disk: None,
             clock: None,
-            launch,
+            launch: launch.into(),
             data_dir: folder.join("data"),
             log,
             process: Mutex::new(Process::default()),
@@ -137,13 +137,24 @@ impl Node {
     pub(crate) async fn operate(&self, args: &[&str]) -> Result<String, Error> {
         let url = format!("http://{}", self.addresses.admin);
         let args = [&["cluster", "--admin-url", &url], args].concat();
-        let program = self.launch.binary.to_string_lossy();
-        super::command::run_with(&program, &args, &self.launch.bucket_variables).await
+        let launch = self.launch();
+        super::command::run_with(&launch.binary.to_string_lossy(), &args, &launch.bucket_variables).await
     }
 
     /// Adds flags for all later starts.
     pub(crate) fn add_flags(&mut self, flags: &[String]) {
-        self.launch.flags.extend_from_slice(flags);
+        self.launch.get_mut().flags.extend_from_slice(flags);
+    }
+
+    /// Changes the value of a flag for all later starts. Returns the earlier value, or `None` if the node has no such flag.
+    pub(crate) fn replace_flag(&self, flag: &str, value: &str) -> Option<String> {
+        let mut launch = self.launch.lock();
+        let earlier = launch.flags.iter_mut().skip_while(|each| *each != flag).nth(1)?;
+        Some(std::mem::replace(earlier, value.to_owned()))
+    }
+
+    fn launch(&self) -> Launch {
+        self.launch.lock().clone()
     }
 
     /// The time of its wall clock, in seconds, as seen by a process with the same variables.
@@ -152,8 +163,7 @@ impl Node {
     /// When there is no `date`.
     pub(crate) async fn date_s(&self) -> Result<f64, Error> {
         let mut command = Command::new("date");
-        let variables = self.launch.variables.iter().map(|(name, value)| (name, value));
-        let output = command.arg("+%s.%N").envs(variables).output().await;
+        let output = command.arg("+%s.%N").envs(self.launch().variables).output().await;
         let text = output.map_err(Error::io("date"))?.stdout;
         let text = String::from_utf8_lossy(&text);
         text.trim()
@@ -187,14 +197,15 @@ impl Node {
     fn command(&self) -> Result<Command, Error> {
         let log = self.open_log()?;
         let errors = log.try_clone().map_err(Error::io(self.log.display()))?;
-        let mut command = match &self.launch.namespace {
+        let launch = self.launch();
+        let mut command = match &launch.namespace {
             Some(namespace) => {
                 let mut command = Command::new("nsenter");
                 command.arg(format!("--net={}", namespace.display())).arg("--");
-                command.arg(&self.launch.binary);
+                command.arg(&launch.binary);
                 command
             }
-            None => Command::new(&self.launch.binary),
+            None => Command::new(&launch.binary),
         };
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
@@ -218,9 +229,9 @@ impl Node {
                 "--peer-advertise",
                 &advertised.to_string(),
             ])
-            .args(&self.launch.flags)
-            .envs(self.launch.variables.iter().map(|(name, value)| (name, value)))
-            .envs(self.launch.bucket_variables.iter().cloned())
+            .args(&launch.flags)
+            .envs(launch.variables)
+            .envs(launch.bucket_variables)
             .env("RUST_BACKTRACE", "1")
             .stdin(Stdio::piped())
             .stdout(log)
@@ -296,7 +307,7 @@ impl Held<'_> {
             return Ok(false);
         }
         let child = self.node.command()?.args(flags).spawn();
-        let mut child = child.map_err(Error::io(self.node.launch.binary.display()))?;
+        let mut child = child.map_err(Error::io(self.node.launch().binary.display()))?;
         self.process.stdin = child.stdin.take();
         self.process.child = Some(child);
         Ok(true)

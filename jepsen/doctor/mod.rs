@@ -100,7 +100,7 @@ impl Machine {
         let folder = scratch.join("probe");
         let made = std::fs::create_dir(&folder).map_err(Error::io(folder.display()));
         let disk = match made {
-            Ok(()) => Disk::make(&folder, 0).await,
+            Ok(()) => Disk::make(&folder, 0, None).await,
             Err(error) => Err(error),
         };
         let (power, throttle) = match &disk {

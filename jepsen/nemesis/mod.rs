@@ -24,6 +24,7 @@
 //! | `canary` | Streams with known content, at which damage is aimed |
 //! | `old_copy` | Files restored to an earlier state |
 //! | `wipe` | A lost disk |
+//! | `rebuild` | A lost disk with more than 1 GiB, in a soak |
 //! | `member` | Nodes that join and leave, and replicas that move |
 //! | `transfer` | Leadership transfers |
 //! | `operator` | An operator's reactions: add, remove and replace nodes |
@@ -45,6 +46,7 @@ pub(crate) mod packet;
 pub(crate) mod partition;
 pub(crate) mod power;
 pub(crate) mod process;
+pub(crate) mod rebuild;
 pub(crate) mod recover;
 pub(crate) mod rejoin;
 pub(crate) mod restore;

@@ -183,15 +183,11 @@ pub(super) async fn join(stage: &Stage, id: u32) -> Result<String, Error> {
     stage.cluster.start_node(id).await?;
     let mut member = None;
     let is_in = async || {
-        let Ok(view) = stage.cluster.view_of_others(&[id]).await else {
-            return false;
-        };
-        let active = view.members_of(id).filter(|member| member.state == "active");
-        member = active.map(|member| member.id).next_back();
-        member.is_some() && view.settled && stage.cluster.admin(id).ready().await.is_ok()
+        member = settled_member(stage, id).await;
+        member.is_some()
     };
-    let is_in = stage.until(CHANGE_LIMIT, is_in).await;
-    let Some(member) = member.filter(|_| is_in) else {
+    stage.until(CHANGE_LIMIT, is_in).await;
+    let Some(member) = member else {
         return Ok(format!("{name} has not joined after {CHANGE_LIMIT:?}"));
     };
     let mut said = format!("{name} joined as node {member}");
@@ -204,6 +200,14 @@ pub(super) async fn join(stage: &Stage, id: u32) -> Result<String, Error> {
         });
     }
     Ok(said)
+}
+
+/// The active member that a node is, if the node is ready and no replica has to move.
+pub(super) async fn settled_member(stage: &Stage, id: u32) -> Option<u64> {
+    let view = stage.cluster.view_of_others(&[id]).await.ok()?;
+    let member = view.members_of(id).rfind(|member| member.state == "active")?;
+    let is_settled = view.settled && stage.cluster.admin(id).ready().await.is_ok();
+    is_settled.then_some(member.id)
 }
 
 /// Empties the disks of nodes, and lets them [`join`] together.

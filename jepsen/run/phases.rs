@@ -349,6 +349,7 @@ pub(super) fn setup(
             .faketime_library()
             .filter(|_| kinds.iter().any(|kind| kind.needs_clocks())),
         has_disks: machine.disks.works(),
+        volumes: None,
         has_tier: options.has_tier(),
         minio: None,
         seed: options.seed,

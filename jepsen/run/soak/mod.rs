@@ -144,6 +144,8 @@ pub(super) async fn run(soak: &SoakOptions, place: Place, scratch: &Path) -> Res
     let store = phases::store(&options)?;
     let mut setup = phases::setup(&options, &machine, place, scratch, &store, &kinds)?;
     setup.minio = Some(scratch.join("minio"));
+    // The scratch folder is in memory, which is too small for the volumes.
+    setup.volumes = (soak.faults && setup.has_disks).then(|| store.clone());
     let cluster = Arc::new(phases::unless_stopped(&stop, Cluster::start(&setup)).await?);
     let prometheus = Prometheus::start(&cluster, scratch, &setup.logs).await?;
     let gauges = Gauges::start(Arc::clone(&cluster));

@@ -21,7 +21,7 @@ use crate::check::{self, Verdict};
 use crate::cluster::bucket::Bucket;
 use crate::cluster::{Cluster, Error, Setup};
 use crate::history::{History, Mark, Observation, Recorder, Run};
-use crate::nemesis::{Kind, Stage, operator};
+use crate::nemesis::{Kind, Stage, operator, rebuild};
 use crate::run::clients::Clients;
 use crate::run::logs::Logs;
 use crate::run::options::RunOptions;
@@ -49,6 +49,9 @@ const UNDELETE_REST: Duration = Duration::from_secs(10);
 
 /// With faults, the rounds end with these in turn. All replicas are level by then, so no earlier stream may be lost.
 const DISASTERS: [Option<Kind>; 4] = [None, Some(Kind::Recover), None, Some(Kind::Restore)];
+
+/// With faults, this round also rebuilds a large node. It takes no points, which would each copy that data.
+const REBUILD_ROUND: u64 = 4;
 
 const BACKUPS: &str = "backups";
 
@@ -173,6 +176,7 @@ impl Rounds {
         let backed_up = self.keepers.clone();
         let (end, ended) = watch::channel(false);
         let (options, groups) = (&self.options, wanted_groups(&self.options, progress));
+        let rebuilds = self.number == REBUILD_ROUND && self.setup.volumes.is_some();
         let faults = async {
             let mut stage = phases::strike(options, &cluster, recorder, &options.nemesis, self.stop.clone()).await?;
             phases::undo(&mut stage).await?;
@@ -184,6 +188,9 @@ impl Rounds {
             let mut stage = stage?;
             if let Some(undeletes) = undeletes {
                 undeletes.end().await?;
+            }
+            if rebuilds {
+                rebuild::strike(&mut stage).await?;
             }
             // A recovery may have added a group. Without a count, the command only waits.
             let existing = cluster
