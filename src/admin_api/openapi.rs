@@ -51,7 +51,7 @@ impl<T: JsonSchema> Message for Query<T> {
 
 impl Message for Binary {
     fn content(_: &mut SchemaGenerator) -> Option<Value> {
-        Some(json!({"application/octet-stream": {}}))
+        Some(json!({"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}))
     }
 }
 
@@ -63,13 +63,14 @@ impl Message for Text {
 
 impl Message for Html {
     fn content(_: &mut SchemaGenerator) -> Option<Value> {
-        Some(json!({"text/html": {}}))
+        Some(json!({"text/html": {"schema": {"type": "string"}}}))
     }
 }
 
 impl Message for Asset {
     fn content(_: &mut SchemaGenerator) -> Option<Value> {
-        Some(json!({"text/javascript": {}, "text/css": {}, "image/svg+xml": {}}))
+        let text = json!({"schema": {"type": "string"}});
+        Some(json!({"text/javascript": text, "text/css": text, "image/svg+xml": text}))
     }
 }
 
@@ -91,6 +92,10 @@ fn tidy(schema: &mut Schema) {
     let format = schema.remove("format");
     if format.is_some_and(|format| format.as_str().is_some_and(|name| name.contains("int"))) {
         schema.insert("format".to_owned(), json!("int64"));
+    }
+    // A client that is generated for Go would assign it, and not compile.
+    if schema.get("default").is_some_and(Value::is_null) {
+        schema.remove("default");
     }
     if let Some(Value::String(text)) = schema.get_mut("description") {
         *text = text.trim_end_matches('.').replace('\n', " ");

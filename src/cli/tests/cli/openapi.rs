@@ -151,6 +151,35 @@ fn client_routes() -> BTreeSet<String> {
     routes
 }
 
+/// Each of these has made a client of OpenAPI Generator wrong, or kept it from compiling.
+#[test]
+fn documents_suit_generators_of_clients() {
+    fn visit(key: &str, value: &Value) {
+        if value["type"] == "integer" || value["type"] == json!(["integer", "null"]) {
+            assert_eq!(value["format"], "int64", "{key}");
+        }
+        assert!(key != "default" || !value.is_null(), "a default is null");
+        assert!(!key.contains('/') || *value != json!({}), "{key} has no schema");
+        for (key, inner) in value.as_object().into_iter().flatten() {
+            visit(key, inner);
+        }
+        for inner in value.as_array().into_iter().flatten() {
+            visit(key, inner);
+        }
+    }
+    for text in [weir_admin_api::OPENAPI, include_str!("../../../http/openapi.json")] {
+        let document: Value = serde_json::from_str(text).unwrap();
+        visit("", &document);
+        let mut schemas = document["components"]["schemas"].as_object().unwrap().keys();
+        assert_eq!(
+            schemas.find(|name| name.starts_with("New")),
+            None,
+            "Go's constructors are named so"
+        );
+        assert!(document["webhooks"].is_null(), "describe a webhook under `callbacks`");
+    }
+}
+
 #[test]
 fn client_port_matches_openapi() {
     let home = tempfile::tempdir().unwrap();
