@@ -39,12 +39,8 @@ struct Writer {
 
 #[test]
 fn node_survives_full_disk() {
-    let disk = match Disk::mount(DISK_BYTES) {
-        Ok(disk) => disk,
-        Err(reason) => {
-            announce(&format!("full-disk: SKIPPED: {reason}"));
-            return;
-        }
+    let Some(disk) = Disk::mount_or_skip(DISK_BYTES) else {
+        return;
     };
     disk.take("ballast", disk.free_bytes() - FREE_BYTES);
     let mut weir = Server::start_in(&disk.path().join("data"), &["--storage", "redb"]);
@@ -136,12 +132,8 @@ const SMALL_DISK_BYTES: u64 = 640 << 20;
 
 #[test]
 fn deleted_streams_free_space_on_full_disk() {
-    let disk = match Disk::mount(SMALL_DISK_BYTES) {
-        Ok(disk) => disk,
-        Err(reason) => {
-            announce(&format!("deletes on a full disk: SKIPPED: {reason}"));
-            return;
-        }
+    let Some(disk) = Disk::mount_or_skip(SMALL_DISK_BYTES) else {
+        return;
     };
     let weir = Server::start_in(&disk.path().join("data"), &["--storage", "redb"]);
     let client = http().timeout(REQUEST_TIMEOUT).build().unwrap();
@@ -183,12 +175,8 @@ fn deleted_streams_free_space_on_full_disk() {
 
 #[test]
 fn deletes_and_reads_continue_on_full_disk() {
-    let disk = match Disk::mount(SMALL_DISK_BYTES) {
-        Ok(disk) => disk,
-        Err(reason) => {
-            announce(&format!("a disk that stays full: SKIPPED: {reason}"));
-            return;
-        }
+    let Some(disk) = Disk::mount_or_skip(SMALL_DISK_BYTES) else {
+        return;
     };
     let weir = Server::start_in(&disk.path().join("data"), &["--storage", "redb"]);
     let client = http().timeout(REQUEST_TIMEOUT).build().unwrap();
@@ -213,12 +201,8 @@ fn deletes_and_reads_continue_on_full_disk() {
 
 #[test]
 fn journal_keeps_to_the_space_of_its_own_volume() {
-    let disk = match Disk::mount(SMALL_DISK_BYTES) {
-        Ok(disk) => disk,
-        Err(reason) => {
-            announce(&format!("a journal's own volume: SKIPPED: {reason}"));
-            return;
-        }
+    let Some(disk) = Disk::mount_or_skip(SMALL_DISK_BYTES) else {
+        return;
     };
     let scratch = scratch();
     std::os::unix::fs::symlink(disk.path(), scratch.path().join("journal")).unwrap();
@@ -268,12 +252,8 @@ fn journal_keeps_to_the_space_of_its_own_volume() {
 
 #[test]
 fn node_with_a_full_journal_volume_hands_over_its_groups() {
-    let disk = match Disk::mount(DISK_BYTES) {
-        Ok(disk) => disk,
-        Err(reason) => {
-            announce(&format!("a full journal volume of three: SKIPPED: {reason}"));
-            return;
-        }
+    let Some(disk) = Disk::mount_or_skip(DISK_BYTES) else {
+        return;
     };
     let scratch = scratch();
     let dirs = Vec::from_iter(["1", "2", "3"].map(|name| scratch.path().join(name)));
@@ -297,12 +277,8 @@ fn node_with_a_full_journal_volume_hands_over_its_groups() {
 
 #[test]
 fn one_full_disk_of_three_stops_no_writes() {
-    let disk = match Disk::mount(DISK_BYTES) {
-        Ok(disk) => disk,
-        Err(reason) => {
-            announce(&format!("one full disk of three: SKIPPED: {reason}"));
-            return;
-        }
+    let Some(disk) = Disk::mount_or_skip(DISK_BYTES) else {
+        return;
     };
     let scratch = scratch();
     // The first node leads the meta group, which decides who leads the others.

@@ -1,6 +1,5 @@
 //! One disk of three is smaller than the data. Its node forwards reads, reports its state, and recovers by itself.
 
-use weir_test_kit::announce;
 use weir_test_kit::cluster::Cluster;
 use weir_test_kit::disk::Disk;
 use weir_test_kit::paths::scratch;
@@ -23,9 +22,8 @@ fn leave_little_space(disk: &Disk) {
 /// It recovers after deletes, or when it gets more space.
 #[test]
 fn full_follower_forwards_reads_and_recovers() {
-    let disk = match Disk::mount(1 << 30) {
-        Ok(disk) => disk,
-        Err(reason) => return announce(&format!("full follower: SKIPPED: {reason}")),
+    let Some(disk) = Disk::mount_or_skip(1 << 30) else {
+        return;
     };
     let home = scratch();
     let dirs = vec![home.path().join("1"), home.path().join("2"), disk.path().join("data")];
@@ -82,9 +80,8 @@ fn full_follower_forwards_reads_and_recovers() {
 
 #[test]
 fn writes_get_507_when_both_followers_are_full() {
-    let disk = match Disk::mount(1 << 30) {
-        Ok(disk) => disk,
-        Err(reason) => return announce(&format!("full followers: SKIPPED: {reason}")),
+    let Some(disk) = Disk::mount_or_skip(1 << 30) else {
+        return;
     };
     let home = scratch();
     let dirs = vec![home.path().join("1"), disk.path().join("2"), disk.path().join("3")];

@@ -7,7 +7,6 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use weir_test_kit::alarms::{Injected, declare};
-use weir_test_kit::announce;
 use weir_test_kit::cluster::{Cluster, NODES};
 use weir_test_kit::disk::Disk;
 use weir_test_kit::paths::scratch;
@@ -299,9 +298,8 @@ fn decommissioned_node_stays_so_after_rejoin() {
 
 #[test]
 fn rejoin_without_room_deletes_old_files_first() {
-    let disk = match Disk::mount(1 << 30) {
-        Ok(disk) => disk,
-        Err(reason) => return announce(&format!("rejoin without room: SKIPPED: {reason}")),
+    let Some(disk) = Disk::mount_or_skip(1 << 30) else {
+        return;
     };
     let home = scratch();
     let dirs = vec![home.path().join("1"), home.path().join("2"), disk.path().join("data")];

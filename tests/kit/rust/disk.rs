@@ -57,6 +57,14 @@ impl Disk {
         Ok(disk)
     }
 
+    /// As [`Self::mount`]. If that fails, it announces that the running test is skipped.
+    pub fn mount_or_skip(bytes: u64) -> Option<Self> {
+        let thread = thread::current();
+        let test = thread.name().unwrap_or_default();
+        let skip = |reason: &String| crate::announce(&format!("{test}: SKIPPED: {reason}"));
+        Self::mount(bytes).inspect_err(skip).ok()
+    }
+
     /// Mounts an empty file system of this kind and size.
     ///
     /// # Errors
