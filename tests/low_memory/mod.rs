@@ -1,10 +1,15 @@
-//! Runs a node short of memory. `tests/bench/shortage.py` does the work, as it shares its loads with a benchmark.
+//! Runs nodes short of memory.
 
+use reqwest::blocking::RequestBuilder;
 use weir_test_kit::packages;
 use weir_test_kit::paths::{binary, scratch_on_tmpfs, tests_dir};
 use weir_test_kit::process::command;
 use weir_test_kit::program::run;
+use weir_test_kit::requests::http;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
 
+/// `tests/bench/shortage.py` does the work, as it shares its loads with a benchmark.
 #[test]
 fn greedy_tenants_neither_end_small_node_nor_fail_quiet_tenant() {
     let directory = scratch_on_tmpfs();
@@ -15,4 +20,26 @@ fn greedy_tenants_neither_end_small_node_nor_fail_quiet_tenant() {
         .arg("--directory")
         .arg(directory.path()));
     println!("{report}");
+}
+
+#[test]
+fn storage_in_memory_refuses_writes_within_its_budget() {
+    const BUDGET_MIB: usize = 256;
+    let weir = Server::start_with(Storage::Memory, &["--memory-bytes", &format!("{BUDGET_MIB}MiB")]);
+    let client = http().build().unwrap();
+    let [small, large] = ["small", "large"].map(|name| weir.stream_url(name));
+    let send = |request: RequestBuilder| request.header("content-type", "text/plain").send().unwrap();
+    let append_mebibyte = |url: &str| send(client.post(url).body(vec![b'x'; 1 << 20])).status();
+    assert_eq!(send(client.put(&small).body("kept")).status(), 201);
+    assert_eq!(send(client.put(&large)).status(), 201);
+
+    let taken = (0..BUDGET_MIB).take_while(|_| append_mebibyte(&large) == 204).count();
+    assert!((16..BUDGET_MIB / 2).contains(&taken), "it took {taken} MiB");
+    assert_eq!(append_mebibyte(&small), 507);
+    assert_eq!(send(client.get(format!("{small}?offset=-1"))).text().unwrap(), "kept");
+
+    assert_eq!(send(client.delete(&large)).status(), 204);
+    eventually("an append after the delete", || {
+        (append_mebibyte(&small) == 204).then_some(())
+    });
 }

@@ -30,7 +30,7 @@ pub(super) fn create(
     create.check().map_err(Fault::from)?;
     create.payload = framed(create.content_type.as_ref(), &create.payload).map_err(Fault::from)?;
     // The rules would confirm an expired stream with the same deadline, as they allow for a wrong clock.
-    if matches!(create.lifetime, Lifetime::ExpiresAt(deadline) if deadline <= at.wall) {
+    if matches!(create.lifetime, Lifetime::ExpiresAt(deadline) if deadline <= at.settled) {
         expire(storage, at).map_err(Fault::from)?;
     }
     let lacks_room = |error: &CreateFailure| matches!(error, CreateFailure::Fault(fault) if is_full(fault));
