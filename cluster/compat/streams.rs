@@ -14,7 +14,7 @@ use weir_protocol::{
     StreamFault, StreamMetadata, StreamName, Streams, TailWatch, TrimError, WriteError, WriteResult,
 };
 
-use crate::AdminError;
+use crate::admin::AdminError;
 use crate::node::Node;
 
 impl From<Fault> for AdminError {

@@ -38,7 +38,7 @@ pub(crate) async fn trim(
         return Err(WriteError::Unmet(Unmet::Incarnation(incarnation)));
     }
     let mut before = before
-        .resolve(Offset::ZERO, stream.next_offset)
+        .offset_in(Offset::ZERO, stream.next_offset)
         .map_err(|_| TrimFailure::OffsetBeyondTail)?;
     if stream.content_type.is_json() && before < stream.next_offset {
         check_boundary(client, streams, name, before).await?;

@@ -4,7 +4,6 @@ use std::fmt;
 
 use thiserror::Error;
 
-use crate::error::ReadError;
 use crate::failure::ReadFailure;
 
 /// A position in a stream: the number of stored bytes before it.
@@ -97,11 +96,6 @@ pub enum ReadFrom {
 
 impl ReadFrom {
     /// The offset in a stream that can be read from `earliest` to `tail`.
-    pub fn resolve(self, earliest: Offset, tail: Offset) -> Result<Offset, ReadError> {
-        Ok(self.offset_in(earliest, tail)?)
-    }
-
-    /// As [`Self::resolve`], for Weir's own crates.
     #[doc(hidden)]
     pub fn offset_in(self, earliest: Offset, tail: Offset) -> Result<Offset, ReadFailure> {
         match self {

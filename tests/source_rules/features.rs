@@ -22,7 +22,9 @@ fn dependencies(arguments: &[&str]) -> BTreeSet<String> {
     let output = cargo.output().expect("cargo starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let tree = String::from_utf8_lossy(&output.stdout);
-    let crates = tree.lines().filter(|line| !line.starts_with("weir"));
+    let crates = tree
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with("weir"));
     crates.map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
 

@@ -115,11 +115,11 @@ fn remove_if_exists(files: &dyn StoreFiles, path: &Path) -> io::Result<()> {
 }
 
 #[cfg(test)]
-#[allow(deprecated, reason = "it uses the released trait")]
 mod tests {
     use bytes::Bytes;
     use weir_consensus::raft::{Position, ReplicatedState as _, SnapshotSink, Staged};
-    use weir_storage::{RedbOptions, RedbStorage, Storage as _};
+    use weir_storage::contract::Queries as _;
+    use weir_storage::{RedbOptions, RedbStorage};
 
     use super::*;
     use crate::group::StreamsState;

@@ -6,6 +6,7 @@ use crate::failure::{
     TOO_MANY_STREAMS, TrimFailure,
 };
 use crate::json::JsonError;
+use crate::offset::{Offset, ReadFrom};
 use crate::precondition::WriteError;
 use crate::reason::{FaultReason, Mismatch};
 use crate::validity::InvalidWrite;
@@ -169,5 +170,12 @@ impl<E> WriteError<E> {
             Self::Unmet(unmet) => WriteError::Unmet(unmet),
             Self::Failed(error) => WriteError::Failed(error.into()),
         }
+    }
+}
+
+impl ReadFrom {
+    /// The offset in a stream that can be read from `earliest` to `tail`.
+    pub fn resolve(self, earliest: Offset, tail: Offset) -> Result<Offset, ReadError> {
+        Ok(self.offset_in(earliest, tail)?)
     }
 }

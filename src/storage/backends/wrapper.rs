@@ -15,7 +15,7 @@ macro_rules! wrap_backend {
                 self.backend.committed_position()
             }
 
-            fn committed_rules(&self) -> Result<crate::RulesVersion, StorageError> {
+            fn committed_rules(&self) -> Result<crate::types::version::RulesVersion, StorageError> {
                 self.backend.committed_rules()
             }
 
@@ -41,15 +41,19 @@ macro_rules! wrap_backend {
                 self.backend.maintain()
             }
 
-            fn erase(&self, erasure: &mut crate::Erasure) -> Result<(), StorageError> {
+            fn erase(&self, erasure: &mut crate::types::erasure::Erasure) -> Result<(), StorageError> {
                 self.backend.erase(erasure)
             }
 
-            fn scrub(&self, cursor: &mut crate::ScrubCursor, max_bytes: u64) -> Result<crate::Scrubbed, StorageError> {
+            fn scrub(
+                &self,
+                cursor: &mut crate::types::damage::ScrubCursor,
+                max_bytes: u64,
+            ) -> Result<crate::types::damage::Scrubbed, StorageError> {
                 self.backend.scrub(cursor, max_bytes)
             }
 
-            fn damage(&self) -> Option<crate::Damage> {
+            fn damage(&self) -> Option<crate::types::damage::Damage> {
                 self.backend.damage()
             }
 

@@ -129,9 +129,10 @@ impl History {
     }
 }
 
+/// The text after the store's folder.
 fn damage(opened: Result<usize, StorageError>) -> String {
     match opened {
-        Err(StorageError::Damaged(what)) => what,
+        Err(StorageError::Damaged(what)) => what.split_once(": ").unwrap().1.to_owned(),
         other => panic!("damage went unnoticed: {other:?}"),
     }
 }
