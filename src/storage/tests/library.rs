@@ -104,6 +104,7 @@ fn limits_refuse_a_write_whole_and_return_what_a_delete_frees() {
         assert_eq!(append(storage, "a", &["1234", "567"]), Err(beyond("a", 6).into()));
         assert_eq!(append(storage, "a", &["1234", "56"]), Ok(6));
         assert_eq!(append(storage, "b", &["123", "45"]), Err(beyond("/", 10).into()));
+        assert_eq!(append(storage, "b", &["1234567"]), Err(beyond("/", 10).into()));
         let data = messages(TEXT, &["12345"]).payload;
         let created = storage.create_stream_with_data(&name("c"), config(TEXT, Lifetime::Forever), data, after(0));
         assert_eq!(created, Err(beyond("/", 10).into()));
@@ -126,7 +127,7 @@ fn limits_refuse_a_write_whole_and_return_what_a_delete_frees() {
 
 #[test]
 fn full_stream_takes_a_repetition_and_a_close_and_a_refusal_uses_no_number() {
-    with_each(Limits::new(3, 3), |storage| {
+    with_each(Limits::new(100, 3), |storage| {
         create(storage, "a", TEXT, Lifetime::Forever);
         let write = |text: &str| {
             let mut messages = messages(TEXT, &[text]);

@@ -6,7 +6,7 @@ use weir_protocol::{StreamFault, StreamName};
 ///
 /// A stream counts with its own messages: without those that it has inherited, and with those that it keeps only for its forks. A
 /// JSON message has one more byte. A write beyond a limit is refused whole, with [`Fault::QuotaExceeded`](weir_protocol::Fault). Its
-/// `prefix` is the stream's name, or `/` for the total.
+/// `prefix` is `/` if the write is beyond the total, and otherwise the stream's name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
@@ -38,8 +38,8 @@ impl Room {
     /// Fails unless a stream of `stream_bytes` may grow by `added_bytes`. A store beyond its limits still takes a close.
     pub(crate) fn check(self, name: &StreamName, stream_bytes: u64, added_bytes: u64) -> Result<(), StreamFault> {
         let uses = [
-            (name.as_str(), self.limits.stream_bytes, stream_bytes),
             ("/", self.limits.total_bytes, self.stored_bytes),
+            (name.as_str(), self.limits.stream_bytes, stream_bytes),
         ];
         for (prefix, limit, used_bytes) in uses {
             if let Some(limit) = limit
