@@ -11,7 +11,7 @@ use weir_meta::MetaState;
 use super::options::{NodeOptions, OpenError, RestoreHook};
 use super::peer_endpoint::NodeState;
 use crate::control::{Identity, Member, MetaGroupState, NodeDescription, bootstrap, check_restored};
-use crate::disk::{DiskSpace, META_DIR, read};
+use crate::disk::{DiskSpace, META_DIR, MemoryDisk, read};
 use crate::history::Files;
 use crate::replicas::StorageKind;
 
@@ -21,6 +21,8 @@ pub(super) struct DataDirectory {
     pub(super) disk: Arc<dyn Disk>,
     /// Whether everything is kept in memory. The directory is not used then.
     pub(super) in_memory: bool,
+    /// It has the journal in that case.
+    pub(super) memory_disk: Arc<MemoryDisk>,
     pub(super) identity: Identity,
 }
 
@@ -43,6 +45,7 @@ impl DataDirectory {
             dir,
             disk,
             in_memory,
+            memory_disk: Arc::default(),
             identity,
         };
         if !in_memory {

@@ -64,9 +64,7 @@ pub(super) async fn open_journal(
         journal: space.of_folder(&path),
     };
     let disk: Arc<dyn Disk> = if data_dir.in_memory {
-        // Segments are allocated ahead of use. In memory, that only costs time.
-        options.segment_bytes = 32 << 20;
-        Arc::new(MemoryDisk::default())
+        Arc::<MemoryDisk>::clone(&data_dir.memory_disk)
     } else {
         Arc::new(ReserveAwareDisk {
             disk: Arc::clone(&data_dir.disk),

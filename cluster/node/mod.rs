@@ -15,6 +15,7 @@
 //! | `attempts` | Lets a node start again on the same peer port |
 //! | `journal` | Opens the journal |
 //! | `journal_volume` | Watches over a journal that has a volume of its own |
+//! | `memory_journal` | Keeps a journal small that is in memory |
 //! | `meta_replica` | Opens the replica of the meta group |
 //! | `memory` | Divides the node's memory among caches and queues |
 //! | `flush` | Flushes memtables in the background |
@@ -35,6 +36,7 @@ mod force_new_cluster;
 mod journal;
 mod journal_volume;
 mod memory;
+mod memory_journal;
 mod meta_replica;
 mod open;
 mod options;

@@ -22,6 +22,7 @@ use super::force_new_cluster::ForceMarker;
 use super::journal::open_journal;
 use super::journal_volume::check_mounted;
 use super::memory::MemoryBudget;
+use super::memory_journal;
 use super::meta_replica::{Meta, open_machine};
 use super::options::{Failure, NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
@@ -400,6 +401,10 @@ impl Opening {
                 .upgrade()
                 .is_some_and(|manager| manager.streams_in_memory_bytes() >= share_bytes)
         });
+        if self.data_dir.in_memory {
+            let task = memory_journal::keep_small(Arc::clone(&manager), self.data_dir.memory_disk.added_bytes());
+            self.until_stopped().spawn_critical("memory journal", task);
+        }
         let flush = flush_memtables(Arc::clone(&manager), Arc::clone(&self.flush_requested));
         self.until_stopped().spawn_critical("flush", flush);
         let disk_load = watch_disk_load(Arc::clone(&manager));
@@ -626,7 +631,10 @@ fn store_options(
             heartbeat: options.heartbeat,
             election_timeout: options.election_timeout,
         },
-        keep_log_bytes: options.keep_log_bytes,
+        keep_log_bytes: match data_dir.in_memory {
+            true => memory_journal::KEEP_LOG_BYTES,
+            false => options.keep_log_bytes,
+        },
         versions: options.versions,
         disk: Arc::clone(&data_dir.disk),
         files: Arc::clone(&options.platform.files),

@@ -150,6 +150,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         dir: options.data_dir.clone(),
         disk: Arc::clone(&options.platform.disk),
         in_memory: false,
+        memory_disk: Arc::default(),
         identity: Identity {
             uuid: intent.successor,
             member: None,
