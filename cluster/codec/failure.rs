@@ -62,7 +62,7 @@ pub(crate) fn fault_to_pb(fault: &StreamFault) -> pb::Failure {
         StreamFault::Unavailable(reason) => with_text(100, preserved(Some(*reason)).text()),
         StreamFault::Overloaded => failure(101),
         StreamFault::OutcomeUnknown => failure(102),
-        StreamFault::StorageFull => failure(103),
+        StreamFault::StorageFull | StreamFault::MemoryFull => failure(103),
         StreamFault::Storage(what) => with_text(104, what),
         StreamFault::TooLarge => failure(105),
         // Older releases take this for a failure of the storage. `a` is never 0.

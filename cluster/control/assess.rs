@@ -31,6 +31,7 @@ pub(crate) fn assess(state: &MetaState, manager: &ReplicaManager) -> Diagnosis {
         is_version_refused: context.versions.is_refused(),
         is_clock_wrong: context.time.is_wrong(),
         is_disk_full: !manager.has_space(),
+        is_in_memory: context.disk.is_memory(),
         refuses_entries: !groups.iter().all(|group| group.host.has_space_to_follow()),
         replicas: worst_replica(state, manager, node),
         placements: state.groups().values().map(nodes_of).collect(),

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::{LogRoom, rest};
 use weir_journal::{Capacity, Disk, DiskFile, Metadata};
+use weir_protocol::StreamFault;
 
 use super::damage::JOURNAL_DIR;
 
@@ -205,6 +206,19 @@ impl DiskSpace {
 
     pub(crate) fn set_log_room(&self, room: LogRoom) {
         *self.log_room.lock() = room;
+    }
+
+    /// Whether the node has no disk, and keeps its streams in memory.
+    pub(crate) fn is_memory(&self) -> bool {
+        self.dir.is_none()
+    }
+
+    /// Names the memory in a refusal for lack of space, if that is what is full.
+    pub(crate) fn explain(&self, fault: StreamFault) -> StreamFault {
+        match fault {
+            StreamFault::StorageFull if self.is_memory() => StreamFault::MemoryFull,
+            other => other,
+        }
     }
 
     /// See [`SCARCE_BYTES`].

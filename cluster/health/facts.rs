@@ -59,6 +59,8 @@ pub(crate) struct LocalFacts {
     pub(crate) is_version_refused: bool,
     pub(crate) is_clock_wrong: bool,
     pub(crate) is_disk_full: bool,
+    /// Whether its memory takes the place of that disk.
+    pub(crate) is_in_memory: bool,
     /// Whether its disk is so full that it refuses its leaders' writes.
     pub(crate) refuses_entries: bool,
     /// The worst state among the replicas that it should have.

@@ -87,7 +87,11 @@ fn judge_standing(facts: &Facts, findings: &mut Findings) {
         findings.still_ready(Cause::ClockWrong, "its clock differs from the other nodes'");
     }
     if local.is_disk_full {
-        findings.still_ready(Cause::DiskFull, "its disk is full");
+        let detail = match local.is_in_memory {
+            true => "its streams have filled their share of memory_bytes",
+            false => "its disk is full",
+        };
+        findings.still_ready(Cause::DiskFull, detail);
     }
     if local.is_cordoned {
         findings.still_ready(Cause::Cordoned, "an operator has cordoned it");

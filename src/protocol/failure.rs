@@ -27,6 +27,9 @@ pub enum StreamFault {
     /// The disk is full. Nothing was done.
     #[error("no space is left to store this write")]
     StorageFull,
+    /// The streams of a node with the storage `memory` have used up their share of it. Nothing was done.
+    #[error("no memory is left to store this write")]
+    MemoryFull,
     /// The request has no login. Nothing was done.
     #[error("authentication is required")]
     LoginNeeded,

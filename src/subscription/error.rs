@@ -176,7 +176,7 @@ fn code_of(fault: &StreamFault) -> Code {
         StreamFault::Overloaded => Code::Overloaded,
         StreamFault::OutcomeUnknown => Code::OutcomeUnknown,
         StreamFault::Unsupported(_) | StreamFault::TooManyStreams => Code::NotSupported,
-        StreamFault::QuotaExceeded { .. } | StreamFault::StorageFull => Code::StorageFull,
+        StreamFault::QuotaExceeded { .. } | StreamFault::StorageFull | StreamFault::MemoryFull => Code::StorageFull,
         StreamFault::TooLarge => Code::TooLarge,
         StreamFault::Storage(_) | StreamFault::Damaged { .. } => Code::Internal,
         StreamFault::LoginNeeded | StreamFault::LoginEnded => Code::LoginNeeded,

@@ -35,11 +35,25 @@ fn storage_in_memory_refuses_writes_within_its_budget() {
 
     let taken = (0..BUDGET_MIB).take_while(|_| append_mebibyte(&large) == 204).count();
     assert!((16..BUDGET_MIB / 2).contains(&taken), "it took {taken} MiB");
-    assert_eq!(append_mebibyte(&small), 507);
+    let refused = send(client.post(&small).body("x"));
+    assert_eq!(refused.status(), 507);
+    assert!(refused.text().unwrap().contains("memory_bytes"));
     assert_eq!(send(client.get(format!("{small}?offset=-1"))).text().unwrap(), "kept");
 
     assert_eq!(send(client.delete(&large)).status(), 204);
     eventually("an append after the delete", || {
         (append_mebibyte(&small) == 204).then_some(())
     });
+
+    // The journal must not keep what has passed through.
+    for _ in 0..100 {
+        assert_eq!(send(client.put(&large).body(vec![b'x'; 4 << 20])).status(), 201);
+        assert_eq!(send(client.delete(&large)).status(), 204);
+    }
+    let metrics = send(client.get(format!("{}/metrics", weir.admin_url))).text().unwrap();
+    let resident = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("process_resident_memory_bytes "));
+    let resident_mib = resident.unwrap().parse::<usize>().unwrap() >> 20;
+    assert!(resident_mib < BUDGET_MIB, "it has {resident_mib} MiB");
 }

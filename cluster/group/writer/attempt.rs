@@ -187,7 +187,7 @@ impl Writer {
             }
             Err(fault) => {
                 for (response, fault) in batch.responses.into_iter().zip(faults_of(&batch.message, fault)) {
-                    let _ = response.send(Err(fault));
+                    let _ = response.send(Err(self.host.context.disk.explain(fault)));
                 }
             }
         }

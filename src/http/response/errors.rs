@@ -110,6 +110,10 @@ impl From<StreamFault> for Problem {
                 Code::StorageFull,
                 "nothing was changed; retry when the server has free disk space",
             ),
+            StreamFault::MemoryFull => Self::new(
+                Code::StorageFull,
+                "nothing was changed; the server keeps its streams in memory: delete some, or raise its memory_bytes",
+            ),
             // Official clients retry a 507 or 429 for ever, and producers take a 403 for a newer epoch.
             StreamFault::QuotaExceeded { prefix, limit, unit } => Self::new(
                 Code::QuotaExceeded,

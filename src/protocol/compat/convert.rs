@@ -18,7 +18,7 @@ impl From<StreamFault> for Fault {
             StreamFault::Overloaded => Self::Overloaded,
             StreamFault::OutcomeUnknown => Self::OutcomeUnknown,
             StreamFault::TooLarge => Self::TooLarge,
-            StreamFault::StorageFull => Self::StorageFull,
+            StreamFault::StorageFull | StreamFault::MemoryFull => Self::StorageFull,
             StreamFault::LoginNeeded | StreamFault::LoginEnded => Self::LoginNeeded,
             StreamFault::Forbidden { right, .. } => Self::Forbidden(right),
             StreamFault::LimitReached {
