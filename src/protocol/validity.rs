@@ -5,7 +5,7 @@ use crate::failure::AppendFailure;
 use crate::json::{self, JsonError};
 use crate::lifetime::LifetimeError;
 use crate::producer::ProducerHeadersError;
-use crate::{Append, ContentType, Create, ForkRequest, Lifetime, Payload, StreamMetadata};
+use crate::{Append, ContentType, Create, ForkRequest, Lifetime, Offset, Payload, StreamMetadata};
 
 /// A mistake of the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,19 +41,17 @@ impl Create {
         if matches!(self.lifetime, Lifetime::ExpiresAt(at) if !at.fits_rfc3339()) {
             return Err(InvalidWrite::Lifetime(LifetimeError::ExpiresAt));
         }
-        self.fork.as_ref().map_or(Ok(()), ForkRequest::check)
+        let check_fork = |fork: &ForkRequest| check_fork_offsets(fork.offset, fork.sub_offset);
+        self.fork.as_ref().map_or(Ok(()), check_fork)
     }
 }
 
-impl ForkRequest {
-    /// Fails if it has a sub-offset, but no offset.
-    #[doc(hidden)]
-    pub fn check(&self) -> Result<(), InvalidWrite> {
-        if self.sub_offset > 0 && self.offset.is_none() {
-            Err(InvalidWrite::SubOffsetWithoutOffset)
-        } else {
-            Ok(())
-        }
+/// Fails for a sub-offset without an offset.
+pub fn check_fork_offsets(offset: Option<Offset>, sub_offset: u64) -> Result<(), InvalidWrite> {
+    if sub_offset > 0 && offset.is_none() {
+        Err(InvalidWrite::SubOffsetWithoutOffset)
+    } else {
+        Ok(())
     }
 }
 

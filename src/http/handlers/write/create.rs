@@ -9,6 +9,7 @@ use weir_budget::Reservation;
 use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::reason::Mismatch;
 use weir_protocol::service::WriteOptions;
+use weir_protocol::validity::check_fork_offsets;
 use weir_protocol::{
     Consistency, ContentType, Create, CreateFailure, CreateStreamResult, Created, ForkRequest, HeadFailure, Lifetime,
     Offset, Payload, Precondition, ReadFrom, StreamName, Written, headers,
@@ -134,14 +135,13 @@ fn parse_fork(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<Optio
     };
     let offset = offset.map(parse_fork_offset).transpose()?;
     let sub_offset = sub_offset.map_or(Ok(0), parse_sub_offset)?;
-    let fork = ForkRequest {
+    check_fork_offsets(offset, sub_offset)
+        .map_err(|_| invalid("Stream-Fork-Sub-Offset above 0 needs Stream-Fork-Offset"))?;
+    Ok(Some(ForkRequest {
         source: parse_source(app, name, source)?,
         offset,
         sub_offset,
-    };
-    fork.check()
-        .map_err(|_| invalid("Stream-Fork-Sub-Offset above 0 needs Stream-Fork-Offset"))?;
-    Ok(Some(fork))
+    }))
 }
 
 /// Parses the source's URL path as clients know it, or its path below the stream root.
