@@ -216,9 +216,13 @@ impl ReadResult {
 
     /// The messages, one by one. Those of a JSON stream come without the commas that are stored with them.
     pub fn messages(&self) -> impl Iterator<Item = Bytes> + '_ {
-        let framing_bytes = usize::from(self.content_type.is_json());
+        let is_json = self.content_type.is_json();
         let stored = self.runs.iter().flat_map(Run::messages);
-        stored.map(move |message| message.slice(..message.len().saturating_sub(framing_bytes)))
+        // Earlier releases of the library also stored messages without one.
+        stored.map(move |message| match message.strip_suffix(b",") {
+            Some(value) if is_json => message.slice_ref(value),
+            _ => message,
+        })
     }
 
     /// The stored bytes as chunks.

@@ -1,5 +1,6 @@
 //! All that a program needs to use a store: `use weir_storage::prelude::*`.
 
+pub use tokio::sync::broadcast::error::RecvError;
 pub use weir_protocol::{
     AppendError, Appended, ContentType, CreateError, CreateStreamResult, Created, DeleteError, Fault, ForkRequest,
     HeadError, Lifetime, ListError, ListRequest, Offset, Payload, ProducerHeaders, ReadError, ReadFrom, ReadResult,

@@ -2,7 +2,9 @@
 
 use weir_protocol::import::Imported;
 use weir_protocol::validity::framed;
-use weir_protocol::{Appended, CreateError, Fault, Feature, Offset, Precondition, Unmet, Window, Written};
+use weir_protocol::{
+    Appended, ContentType, CreateError, Fault, Feature, Offset, Precondition, StreamName, Unmet, Window, Written,
+};
 
 use crate::compat::extended::{ExtendedBatch, ExtendedOp};
 use crate::compat::op::{Applied, Op, Outcome, REFUSED};
@@ -38,7 +40,7 @@ pub(crate) fn apply_released(storage: &dyn Storage, released: ExtendedBatch) -> 
         }
         let framed = command
             .ok_or(UNSUPPORTED)
-            .and_then(|command| frame(storage, command, at));
+            .and_then(|command| frame(storage, &batch.commands, command, at));
         nestings.push(framed.map(|command| {
             batch.commands.push((at, command));
             nesting
@@ -58,18 +60,23 @@ pub(crate) fn apply_released(storage: &dyn Storage, released: ExtendedBatch) -> 
 }
 
 /// Frames the messages for a JSON stream. The error is the outcome of a command with a message that is no JSON value.
-fn frame(storage: &dyn Storage, mut command: Command, at: Moment) -> Result<Command, Outcome> {
+fn frame(
+    storage: &dyn Storage,
+    earlier: &[(Moment, Command)],
+    mut command: Command,
+    at: Moment,
+) -> Result<Command, Outcome> {
     let refuse_create = |invalid| Outcome::Create(Err(Fault::from(invalid).into()));
     match &mut command {
         Command::Create(create) => {
             let request = &mut create.request;
-            let inherited = match (&request.content_type, &request.fork) {
-                (None, Some(fork)) if !request.payload.is_empty() => storage.describe(&fork.source, at).ok(),
-                _ => None,
-            };
-            let inherited = inherited.as_ref().map(|source| &source.content_type);
-            request.payload =
-                framed(request.content_type.as_ref().or(inherited), &request.payload).map_err(refuse_create)?;
+            if let (None, Some(fork)) = (&request.content_type, &request.fork)
+                && !request.payload.is_empty()
+            {
+                // The rules refuse the fork if its source turns out to have another type.
+                request.content_type = expected_type(storage, earlier, &fork.source, at);
+            }
+            request.payload = framed(request.content_type.as_ref(), &request.payload).map_err(refuse_create)?;
         }
         Command::Append(append) => {
             let request = &mut append.request;
@@ -83,6 +90,30 @@ fn frame(storage: &dyn Storage, mut command: Command, at: Moment) -> Result<Comm
         _ => {}
     }
     Ok(command)
+}
+
+/// The type of a stream after the `earlier` commands of a batch, if these succeed.
+fn expected_type(
+    storage: &dyn Storage,
+    earlier: &[(Moment, Command)],
+    name: &StreamName,
+    at: Moment,
+) -> Option<ContentType> {
+    let mut name = name;
+    for (_, command) in earlier.iter().rev() {
+        match command {
+            Command::Import(import) if import.name == *name => return Some(import.part.content_type.clone()),
+            Command::Create(create) if create.name == *name => {
+                match (&create.request.content_type, &create.request.fork) {
+                    (None, Some(fork)) => name = &fork.source,
+                    (given, _) => return Some(given.clone().unwrap_or_else(ContentType::octet_stream)),
+                }
+            }
+            _ => {}
+        }
+    }
+    let stream = storage.describe(name, at).ok()?;
+    Some(stream.value.content_type)
 }
 
 /// What a flat command lacks of an operation. The methods that flatten return `None` if no rules support the nesting.

@@ -99,9 +99,10 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         Ok(writes::delete(self, name, at)?)
     }
 
-    /// Removes every stream whose deadline has passed, and frees their space. Returns how many.
+    /// Removes every stream whose deadline has passed, and frees their space. Returns how many. A create also does that first, and so
+    /// does an append that lacks room.
     fn cleanup_expired_streams(&self, at: Moment) -> Result<usize, StorageError> {
-        writes::expire(self, at)
+        writes::expire(self, at, at)
     }
 
     /// Reads whole messages: at most `max_bytes`, but at least one if there is one. It renews a TTL, and a crash undoes at most
@@ -113,7 +114,8 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         max_bytes: u64,
         now: Moment,
     ) -> Result<Described<ReadResult>, ReadError> {
-        let mut read = self.read_tiered(name, from, max_bytes, now, &Blocks::default())?;
+        // To the rules, 0 means a read that may begin inside a message.
+        let mut read = self.read_tiered(name, from, max_bytes.max(1), now, &Blocks::default())?;
         if read.ttl_deadline.is_some() {
             read.ttl_deadline = writes::renew(self, name, now).or(read.ttl_deadline);
         }
@@ -134,7 +136,8 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
     }
 
     /// Returns a receiver that fires after each append or close, and ends when the stream is removed. `None` if the stream
-    /// does not exist. Subscribe before you read, so that you miss nothing. It fails on a backend that is not wrapped in
+    /// does not exist. Subscribe before you read, so that you miss nothing. A slow receiver gets
+    /// [`RecvError::Lagged`](broadcast::error::RecvError), which also means that there is something to read. It fails on a backend that is not wrapped in
     /// [`Notifying`](crate::backends::Notifying).
     fn subscribe(&self, _name: &StreamName, _now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
         Err(WAKES_NOBODY)

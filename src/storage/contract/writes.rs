@@ -5,8 +5,8 @@
 
 use weir_protocol::validity::{InvalidWrite, framed, prior_failure};
 use weir_protocol::{
-    Append, AppendError, AppendFailure, Appended, Create, CreateError, CreateFailure, Created, DeleteFailure, Fault,
-    HeadFailure, Lifetime, StreamFault, StreamName, Timestamp, WriteResult,
+    Append, AppendError, AppendFailure, Appended, Create, CreateError, Created, DeleteFailure, Fault, HeadFailure,
+    Lifetime, StreamFault, StreamName, Timestamp, WriteResult,
 };
 
 use super::Storage;
@@ -29,17 +29,9 @@ pub(super) fn create(
 ) -> Result<Created, CreateError> {
     create.check().map_err(Fault::from)?;
     create.payload = framed(create.content_type.as_ref(), &create.payload).map_err(Fault::from)?;
-    // The rules would confirm an expired stream with the same deadline, as they allow for a wrong clock.
-    if matches!(create.lifetime, Lifetime::ExpiresAt(deadline) if deadline <= at.settled) {
-        expire(storage, at).map_err(Fault::from)?;
-    }
-    let lacks_room = |error: &CreateFailure| matches!(error, CreateFailure::Fault(fault) if is_full(fault));
-    Ok(write_or_sweep(
-        storage,
-        command::Create::new(name.clone(), create),
-        at,
-        lacks_room,
-    )?)
+    // What has expired must keep neither the name nor the space.
+    sweep_if_due(storage, at).map_err(Fault::from)?;
+    Ok(write(storage, command::Create::new(name.clone(), create), at)?)
 }
 
 /// Also returns the stored size of the messages.
@@ -59,9 +51,14 @@ pub(super) fn append(
         .and_then(|()| framed(append.content_type.as_ref(), &append.payload));
     append.payload = payload.map_err(|invalid| preferred_error(storage, name, &append, invalid, at))?;
     let bytes = append.payload.stored_bytes();
-    let lacks_room = |error: &AppendFailure| matches!(error, AppendFailure::Fault(fault) if is_full(fault));
-    let appended = write_or_sweep(storage, command::Append::new(name.clone(), append), at, lacks_room)?;
-    Ok((appended, bytes))
+    let append = command::Append::new(name.clone(), append);
+    let appended = match write(storage, append.clone(), at) {
+        Err(AppendFailure::Fault(fault)) if is_full(&fault) && sweep_if_due(storage, at) == Ok(true) => {
+            write(storage, append, at)
+        }
+        result => result,
+    };
+    Ok((appended?, bytes))
 }
 
 /// What is wrong with the stream comes before what is wrong with the messages.
@@ -104,16 +101,24 @@ pub(super) fn renew(storage: &(impl Storage + ?Sized), name: &StreamName, at: Mo
     Some(after)
 }
 
-pub(super) fn expire(storage: &(impl Storage + ?Sized), at: Moment) -> Result<usize, StorageError> {
-    let removed = expire_in_steps(|limit| match apply(storage, command::Expire::new(at, limit), at)? {
-        Reply::Expire(expired) => Ok(expired),
+pub(super) fn expire(storage: &(impl Storage + ?Sized), cutoff: Moment, at: Moment) -> Result<usize, StorageError> {
+    let removed = expire_in_steps(|limit| match apply(storage, command::Expire::new(cutoff, limit), at)? {
+        // One command removes only a part of a long chain of tombstones.
+        Reply::Expire(expired) => Ok(Expired {
+            more: expired.more || (expired.removed > 0 && storage.has_due(cutoff)?),
+            ..expired
+        }),
         // A split has paused expiry.
         _ => Ok(Expired::default()),
     })?;
-    if removed > 0 {
-        free_space(storage);
-    }
+    free_space(storage);
     Ok(removed)
+}
+
+/// Removes the streams that have expired even if the wall clock is ahead. Returns whether there were any.
+fn sweep_if_due(storage: &(impl Storage + ?Sized), at: Moment) -> Result<bool, StorageError> {
+    let cutoff = Moment { wall: at.settled, ..at };
+    Ok(storage.has_due(cutoff)? && expire(storage, cutoff, at)? > 0)
 }
 
 /// The removal is durable already, so it must not be reported as failed. A store that has failed says so at its next write.
@@ -139,24 +144,6 @@ pub(crate) fn expire_in_steps(step: impl Fn(usize) -> Result<Expired, StorageErr
 
 fn is_full(fault: &StreamFault) -> bool {
     matches!(fault, StreamFault::QuotaExceeded { .. } | StreamFault::StorageFull)
-}
-
-/// Expired streams behave as if they did not exist, so they must not take the room of a write.
-fn write_or_sweep<T, E: From<StreamFault>, O>(
-    storage: &(impl Storage + ?Sized),
-    operation: O,
-    at: Moment,
-    lacks_room: impl Fn(&E) -> bool,
-) -> Result<T, E>
-where
-    O: Clone + Operation<Output = WriteResult<T, E>>,
-{
-    match write(storage, operation.clone(), at) {
-        Err(error) if lacks_room(&error) && expire(storage, at).is_ok_and(|removed| removed > 0) => {
-            write(storage, operation, at)
-        }
-        result => result,
-    }
 }
 
 fn write<T, E: From<StreamFault>, O>(storage: &(impl Storage + ?Sized), operation: O, at: Moment) -> Result<T, E>

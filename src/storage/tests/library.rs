@@ -7,7 +7,7 @@ use weir_protocol::{Append, Create};
 use weir_storage::backends::Limited;
 use weir_storage::contract::Queries as _;
 use weir_storage::prelude::*;
-use weir_storage::{MemoryStorage, RedbOptions, RedbStorage};
+use weir_storage::{MemoryStorage, RedbOptions, RedbStorage, command};
 
 use crate::support::{content_type, name};
 
@@ -297,8 +297,79 @@ fn released_trait_stores_no_wrong_json() {
             sub_offset: 0,
         }),
     };
-    weir_storage::Storage::create_stream(&storage, &name("b"), fork, after(0)).unwrap();
+    weir_storage::Storage::create_stream(&storage, &name("b"), fork.clone(), after(0)).unwrap();
     assert_eq!(read(&storage, "b", after(0)), ["12", "34", "56"]);
+
+    // The source comes from the same batch.
+    let storage = MemoryStorage::new();
+    let source = Create {
+        content_type: Some(content_type(JSON)),
+        fork: None,
+        ..fork.clone()
+    };
+    let commands = [("a", source), ("b", fork)].map(|(stream, create)| weir_storage::Command {
+        at: after(0),
+        op: weir_storage::Op::Create(name(stream), create),
+    });
+    let batch = weir_storage::Batch {
+        commands: commands.into(),
+        applied: None,
+        durable: false,
+    };
+    weir_storage::Storage::apply(&storage, batch).unwrap();
+    let stored = storage.read(&name("b"), ReadFrom::Start, 100, after(0)).unwrap();
+    assert_eq!(stored.value.into_chunks().concat(), b"56,56,");
+}
+
+#[test]
+fn json_that_an_earlier_release_has_stored_unframed_is_read_whole() {
+    let storage = MemoryStorage::new();
+    create(&storage, "a", JSON, Lifetime::Forever);
+    let append = Append {
+        content_type: Some(content_type(JSON)),
+        payload: Payload::single("1250".into()).unwrap(),
+        ..Append::close()
+    };
+    let batch = command::Batch::of([command::Append::new(name("a"), append)], after(0));
+    storage.apply(batch).unwrap();
+    assert_eq!(read(&storage, "a", after(0)), ["1250"]);
+    let inside = ReadFrom::At(Offset::new(2).unwrap());
+    assert!(storage.read(&name("a"), inside, 0, after(0)).is_err());
+}
+
+#[test]
+fn name_is_free_once_its_forks_are_gone() {
+    let fork = |storage: &dyn Storage, stream: &str, source: &str, lifetime| {
+        let source = ForkRequest {
+            source: name(source),
+            offset: None,
+            sub_offset: 0,
+        };
+        let created = storage.create_fork(&name(stream), source, config(TEXT, lifetime), after(0));
+        created.unwrap();
+    };
+    let create_again = |storage: &dyn Storage| {
+        let created = storage.create_stream(&name("0"), config(TEXT, Lifetime::Forever), after(10));
+        assert_eq!(created.unwrap().status, CreateStreamResult::Created);
+    };
+    with_each(Limits::default(), |storage| {
+        create(storage, "0", TEXT, Lifetime::Forever);
+        fork(storage, "1", "0", Lifetime::Ttl(10));
+        storage.delete(&name("0"), after(0)).unwrap();
+        create_again(storage);
+    });
+
+    // One command removes only a part of this chain.
+    let storage = MemoryStorage::new();
+    let chain = Vec::from_iter((0..2500).map(|number| number.to_string()));
+    create(&storage, "0", TEXT, Lifetime::Forever);
+    for pair in chain.windows(2) {
+        fork(&storage, &pair[1], &pair[0], Lifetime::Forever);
+    }
+    for stream in &chain {
+        storage.delete(&name(stream), after(0)).unwrap();
+    }
+    create_again(&storage);
 }
 
 #[test]
@@ -330,6 +401,18 @@ fn delete_leaves_no_space_to_free() {
             "{folder}"
         );
     }
+}
+
+#[test]
+fn create_frees_the_space_of_the_expired_stream_that_it_replaces() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = Location::File(dir.path().to_owned()).open(Limits::default()).unwrap();
+    for second in [0, 10] {
+        let created = storage.create_stream(&name("a"), config(TEXT, Lifetime::Ttl(10)), after(second));
+        assert_eq!(created.unwrap().status, CreateStreamResult::Created);
+    }
+    let files = ["streams", "trash"].map(|folder| std::fs::read_dir(dir.path().join(folder)).unwrap().count());
+    assert_eq!(files, [1, 0]);
 }
 
 #[test]
