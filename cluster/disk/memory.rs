@@ -10,6 +10,9 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 use weir_journal::{Disk, DiskFile};
 
+/// The allocator can reuse blocks of one size at once. A growing buffer would leave it pieces of every size.
+const BLOCK_BYTES: usize = 64 << 10;
+
 /// A file system in memory. Its files are gone when the process ends.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryDisk {
@@ -20,9 +23,9 @@ pub(crate) struct MemoryDisk {
 /// A file in memory.
 #[derive(Debug)]
 struct MemoryFile {
-    /// It ends with the last byte that was written.
-    contents: RwLock<Vec<u8>>,
-    allocated_bytes: AtomicU64,
+    /// Up to the last one that was written.
+    blocks: RwLock<Vec<Vec<u8>>>,
+    size: AtomicU64,
     /// That of its disk.
     added_bytes: watch::Sender<u64>,
 }
@@ -57,8 +60,8 @@ impl Disk for MemoryDisk {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let file = Arc::new(MemoryFile {
-            contents: RwLock::default(),
-            allocated_bytes: AtomicU64::default(),
+            blocks: RwLock::default(),
+            size: AtomicU64::default(),
             added_bytes: self.added_bytes.clone(),
         });
         self.files().insert(path.to_owned(), Arc::clone(&file));
@@ -88,49 +91,85 @@ impl Disk for MemoryDisk {
     }
 }
 
+/// The block of a position, and the position within it.
+fn locate(position: u64) -> (usize, usize) {
+    let block_bytes = BLOCK_BYTES as u64;
+    ((position / block_bytes) as usize, (position % block_bytes) as usize)
+}
+
 impl DiskFile for MemoryFile {
     fn size(&self) -> io::Result<u64> {
-        let allocated_bytes = self.allocated_bytes.load(Ordering::Relaxed);
-        Ok(allocated_bytes.max(self.contents.read().len() as u64))
+        Ok(self.size.load(Ordering::Relaxed))
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         if offset.saturating_add(buffer.len() as u64) > self.size()? {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let contents = self.contents.read();
-        let start = usize::try_from(offset).unwrap_or(usize::MAX);
-        let written = contents.get(start..).unwrap_or_default();
-        let (within, beyond) = buffer.split_at_mut(written.len().min(buffer.len()));
-        within.copy_from_slice(&written[..within.len()]);
-        beyond.fill(0);
+        let blocks = self.blocks.read();
+        let mut done = 0;
+        while done < buffer.len() {
+            let (number, start) = locate(offset + done as u64);
+            let length = (buffer.len() - done).min(BLOCK_BYTES - start);
+            let piece = &mut buffer[done..done + length];
+            match blocks.get(number) {
+                Some(block) => piece.copy_from_slice(&block[start..start + length]),
+                None => piece.fill(0),
+            }
+            done += length;
+        }
         Ok(())
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let mut contents = self.contents.write();
-        let start = usize::try_from(offset).map_err(|_| io::ErrorKind::FileTooLarge)?;
-        start.checked_add(bytes.len()).ok_or(io::ErrorKind::FileTooLarge)?;
-        if contents.len() < start {
-            contents.resize(start, 0);
+        let end = offset
+            .checked_add(bytes.len() as u64)
+            .ok_or(io::ErrorKind::FileTooLarge)?;
+        let mut blocks = self.blocks.write();
+        let mut done = 0;
+        while done < bytes.len() {
+            let (number, start) = locate(offset + done as u64);
+            while blocks.len() <= number {
+                blocks.push(vec![0; BLOCK_BYTES]);
+                self.added_bytes.send_modify(|total| *total += BLOCK_BYTES as u64);
+            }
+            let length = (bytes.len() - done).min(BLOCK_BYTES - start);
+            blocks[number][start..start + length].copy_from_slice(&bytes[done..done + length]);
+            done += length;
         }
-        // Only a gap is filled with zeros: test builds do that byte by byte.
-        let (within, beyond) = bytes.split_at(bytes.len().min(contents.len() - start));
-        contents[start..start + within.len()].copy_from_slice(within);
-        contents.extend_from_slice(beyond);
-        if !beyond.is_empty() {
-            self.added_bytes.send_modify(|total| *total += beyond.len() as u64);
-        }
+        self.size.fetch_max(end, Ordering::Relaxed);
         Ok(())
     }
 
     /// It takes no memory until it is written.
     fn allocate(&self, bytes: u64) -> io::Result<bool> {
-        self.allocated_bytes.fetch_max(bytes, Ordering::Relaxed);
+        self.size.fetch_max(bytes, Ordering::Relaxed);
         Ok(true)
     }
 
     fn sync(&self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_takes_only_the_blocks_up_to_its_last_write() {
+        let disk = MemoryDisk::default();
+        let file = disk.create(Path::new("segment")).unwrap();
+        file.allocate(1 << 30).unwrap();
+        let boundary = BLOCK_BYTES as u64;
+        file.write_at(b"abc", boundary - 1).unwrap();
+        assert_eq!(*disk.added_bytes().borrow(), 2 * boundary);
+
+        let mut read = [1; 5];
+        file.read_at(&mut read, boundary - 2).unwrap();
+        assert_eq!(&read, b"\0abc\0");
+        file.read_at(&mut read, (1 << 30) - 5).unwrap();
+        assert_eq!(read, [0; 5]);
+        assert!(file.read_at(&mut read, (1 << 30) - 4).is_err());
     }
 }
