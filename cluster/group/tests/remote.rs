@@ -173,7 +173,8 @@ async fn write_to_slow_leader_is_sent_once() {
     let (_, _, reply) = world.asked.lock().pop().unwrap();
     reply.send(Status::StorageFull, Bytes::new()).await;
     let response = timeout(PATIENCE, writing).await.unwrap().unwrap();
-    assert_eq!(response, Err(StreamFault::StorageFull));
+    // The nodes of this test have no disk.
+    assert_eq!(response, Err(StreamFault::MemoryFull));
 }
 
 /// The leader may be overloaded, and still leads.
