@@ -3,7 +3,8 @@
 use weir_protocol::import::Imported;
 use weir_protocol::validity::framed;
 use weir_protocol::{
-    Appended, ContentType, CreateError, Fault, Feature, Offset, Precondition, StreamName, Unmet, Window, Written,
+    Appended, ContentType, Create, CreateError, Fault, Feature, Offset, Precondition, StreamName, Unmet, Window,
+    Written,
 };
 
 use crate::compat::extended::{ExtendedBatch, ExtendedOp};
@@ -70,13 +71,10 @@ fn frame(
     match &mut command {
         Command::Create(create) => {
             let request = &mut create.request;
-            if let (None, Some(fork)) = (&request.content_type, &request.fork)
-                && !request.payload.is_empty()
-            {
-                // The rules refuse the fork if its source turns out to have another type.
-                request.content_type = expected_type(storage, earlier, &fork.source, at);
+            if !request.payload.is_empty() {
+                let content_type = created_type(storage, earlier, request, at);
+                request.payload = framed(content_type.as_ref(), &request.payload).map_err(refuse_create)?;
             }
-            request.payload = framed(request.content_type.as_ref(), &request.payload).map_err(refuse_create)?;
         }
         Command::Append(append) => {
             let request = &mut append.request;
@@ -92,28 +90,41 @@ fn frame(
     Ok(command)
 }
 
-/// The type of a stream after the `earlier` commands of a batch, if these succeed.
+/// The type that a create gives to its stream. A fork may inherit it.
+fn created_type(
+    storage: &dyn Storage,
+    earlier: &[(Moment, Command)],
+    request: &Create,
+    at: Moment,
+) -> Option<ContentType> {
+    match (&request.content_type, &request.fork) {
+        (None, Some(fork)) => expected_type(storage, earlier, &fork.source, at),
+        (given, _) => Some(given.clone().unwrap_or_else(ContentType::octet_stream)),
+    }
+}
+
+/// The type of a stream after the `earlier` commands of a batch, or `None` if it will not exist.
 fn expected_type(
     storage: &dyn Storage,
     earlier: &[(Moment, Command)],
     name: &StreamName,
     at: Moment,
 ) -> Option<ContentType> {
-    let mut name = name;
-    for (_, command) in earlier.iter().rev() {
+    let stored = storage.describe(name, at).ok();
+    let mut expected = stored.map(|stream| stream.value.content_type);
+    for (index, (_, command)) in earlier.iter().enumerate() {
         match command {
-            Command::Import(import) if import.name == *name => return Some(import.part.content_type.clone()),
-            Command::Create(create) if create.name == *name => {
-                match (&create.request.content_type, &create.request.fork) {
-                    (None, Some(fork)) => name = &fork.source,
-                    (given, _) => return Some(given.clone().unwrap_or_else(ContentType::octet_stream)),
-                }
+            Command::Delete(delete) if delete.name == *name => expected = None,
+            Command::Import(import) if import.name == *name && expected.is_none() => {
+                expected = Some(import.part.content_type.clone());
+            }
+            Command::Create(create) if create.name == *name && expected.is_none() => {
+                expected = created_type(storage, &earlier[..index], &create.request, at);
             }
             _ => {}
         }
     }
-    let stream = storage.describe(name, at).ok()?;
-    Some(stream.value.content_type)
+    expected
 }
 
 /// What a flat command lacks of an operation. The methods that flatten return `None` if no rules support the nesting.
