@@ -2,17 +2,13 @@
 
 use weir_protocol::import::Imported;
 use weir_protocol::validity::framed;
-use weir_protocol::{
-    Appended, ContentType, Create, CreateError, Fault, Feature, Offset, Precondition, StreamName, Unmet, Window,
-    Written,
-};
+use weir_protocol::{Appended, CreateError, Fault, Feature, Offset, Precondition, Unmet, Window, Written};
 
 use crate::compat::extended::{ExtendedBatch, ExtendedOp};
 use crate::compat::op::{Applied, Op, Outcome, REFUSED};
 use crate::contract::Storage;
 use crate::types::command::{self, Command, Refusal, Reply, Target, WriteReply};
 use crate::types::error::StorageError;
-use crate::types::moment::Moment;
 use crate::types::reference::Probed;
 use crate::types::version::RulesVersion;
 
@@ -39,9 +35,7 @@ pub(crate) fn apply_released(storage: &dyn Storage, released: ExtendedBatch) -> 
         if let Some(Command::Upgrade(upgrade)) = &command {
             upgraded = upgraded.max(upgrade.rules);
         }
-        let framed = command
-            .ok_or(UNSUPPORTED)
-            .and_then(|command| frame(storage, &batch.commands, command, at));
+        let framed = command.ok_or(UNSUPPORTED).and_then(frame);
         nestings.push(framed.map(|command| {
             batch.commands.push((at, command));
             nesting
@@ -61,20 +55,13 @@ pub(crate) fn apply_released(storage: &dyn Storage, released: ExtendedBatch) -> 
 }
 
 /// Frames the messages for a JSON stream. The error is the outcome of a command with a message that is no JSON value.
-fn frame(
-    storage: &dyn Storage,
-    earlier: &[(Moment, Command)],
-    mut command: Command,
-    at: Moment,
-) -> Result<Command, Outcome> {
+fn frame(mut command: Command) -> Result<Command, Outcome> {
     let refuse_create = |invalid| Outcome::Create(Err(Fault::from(invalid).into()));
     match &mut command {
         Command::Create(create) => {
             let request = &mut create.request;
-            if !request.payload.is_empty() {
-                let content_type = created_type(storage, earlier, request, at);
-                request.payload = framed(content_type.as_ref(), &request.payload).map_err(refuse_create)?;
-            }
+            request.payload = framed(request.content_type.as_ref(), &request.payload).map_err(refuse_create)?;
+            create.is_unframed = request.content_type.is_none();
         }
         Command::Append(append) => {
             let request = &mut append.request;
@@ -88,43 +75,6 @@ fn frame(
         _ => {}
     }
     Ok(command)
-}
-
-/// The type that a create gives to its stream. A fork may inherit it.
-fn created_type(
-    storage: &dyn Storage,
-    earlier: &[(Moment, Command)],
-    request: &Create,
-    at: Moment,
-) -> Option<ContentType> {
-    match (&request.content_type, &request.fork) {
-        (None, Some(fork)) => expected_type(storage, earlier, &fork.source, at),
-        (given, _) => Some(given.clone().unwrap_or_else(ContentType::octet_stream)),
-    }
-}
-
-/// The type of a stream after the `earlier` commands of a batch, or `None` if it will not exist.
-fn expected_type(
-    storage: &dyn Storage,
-    earlier: &[(Moment, Command)],
-    name: &StreamName,
-    at: Moment,
-) -> Option<ContentType> {
-    let stored = storage.describe(name, at).ok();
-    let mut expected = stored.map(|stream| stream.value.content_type);
-    for (index, (_, command)) in earlier.iter().enumerate() {
-        match command {
-            Command::Delete(delete) if delete.name == *name => expected = None,
-            Command::Import(import) if import.name == *name && expected.is_none() => {
-                expected = Some(import.part.content_type.clone());
-            }
-            Command::Create(create) if create.name == *name && expected.is_none() => {
-                expected = created_type(storage, &earlier[..index], &create.request, at);
-            }
-            _ => {}
-        }
-    }
-    expected
 }
 
 /// What a flat command lacks of an operation. The methods that flatten return `None` if no rules support the nesting.

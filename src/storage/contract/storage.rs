@@ -99,14 +99,14 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         Ok(writes::delete(self, name, at)?)
     }
 
-    /// Removes every stream whose deadline has passed, and frees their space. Returns how many. A create also does that first, and so
-    /// does an append that lacks room.
+    /// Removes every stream whose deadline has passed, and frees their space. Returns how many. A write also does that if it lacks
+    /// room, or if expired forks hold its name.
     fn cleanup_expired_streams(&self, at: Moment) -> Result<usize, StorageError> {
         writes::expire(self, at, at)
     }
 
-    /// Reads whole messages: at most `max_bytes`, but at least one if there is one. It renews a TTL, and a crash undoes at most
-    /// a sixteenth of that.
+    /// Reads whole messages: at most `max_bytes`, but at least one if there is one. It renews a TTL, and a crash or a reopening
+    /// undoes at most a sixteenth of that.
     fn read(
         &self,
         name: &StreamName,

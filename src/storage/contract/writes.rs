@@ -5,8 +5,8 @@
 
 use weir_protocol::validity::{InvalidWrite, framed, prior_failure};
 use weir_protocol::{
-    Append, AppendError, AppendFailure, Appended, Create, CreateError, Created, DeleteFailure, Fault, HeadFailure,
-    Lifetime, StreamFault, StreamName, Timestamp, WriteResult,
+    Append, AppendError, AppendFailure, Appended, Create, CreateError, CreateFailure, CreateStreamResult, Created,
+    DeleteFailure, Fault, HeadFailure, Lifetime, StreamFault, StreamName, Timestamp, WriteResult,
 };
 
 use super::Storage;
@@ -29,9 +29,19 @@ pub(super) fn create(
 ) -> Result<Created, CreateError> {
     create.check().map_err(Fault::from)?;
     create.payload = framed(create.content_type.as_ref(), &create.payload).map_err(Fault::from)?;
-    // What has expired must keep neither the name nor the space.
-    sweep_if_due(storage, at).map_err(Fault::from)?;
-    Ok(write(storage, command::Create::new(name.clone(), create), at)?)
+    let is_past = matches!(create.lifetime, Lifetime::ExpiresAt(deadline) if deadline <= at.settled);
+    let is_blocked = |result: &Result<Created, CreateFailure>| match result {
+        // The rules confirm an expired stream with the same deadline, as they allow for a wrong clock.
+        Ok(created) => is_past && created.status == CreateStreamResult::AlreadyExists,
+        Err(CreateFailure::ConfigMismatch(_)) => is_past,
+        Err(CreateFailure::NameHeld) => true,
+        Err(CreateFailure::Fault(fault)) => is_full(fault),
+        Err(_) => false,
+    };
+    let created = write_or_sweep(storage, command::Create::new(name.clone(), create), at, is_blocked)?;
+    // It may have replaced an expired stream.
+    free_space(storage);
+    Ok(created)
 }
 
 /// Also returns the stored size of the messages.
@@ -51,13 +61,8 @@ pub(super) fn append(
         .and_then(|()| framed(append.content_type.as_ref(), &append.payload));
     append.payload = payload.map_err(|invalid| preferred_error(storage, name, &append, invalid, at))?;
     let bytes = append.payload.stored_bytes();
-    let append = command::Append::new(name.clone(), append);
-    let appended = match write(storage, append.clone(), at) {
-        Err(AppendFailure::Fault(fault)) if is_full(&fault) && sweep_if_due(storage, at) == Ok(true) => {
-            write(storage, append, at)
-        }
-        result => result,
-    };
+    let is_blocked = |result: &_| matches!(result, Err(AppendFailure::Fault(fault)) if is_full(fault));
+    let appended = write_or_sweep(storage, command::Append::new(name.clone(), append), at, is_blocked);
     Ok((appended?, bytes))
 }
 
@@ -115,7 +120,23 @@ pub(super) fn expire(storage: &(impl Storage + ?Sized), cutoff: Moment, at: Mome
     Ok(removed)
 }
 
-/// Removes the streams that have expired even if the wall clock is ahead. Returns whether there were any.
+/// Repeats a write after a sweep, if expired streams may have blocked it by keeping a name or space. No other write sweeps, so that
+/// one with a wrong time harms no other stream.
+fn write_or_sweep<T, E: From<StreamFault>>(
+    storage: &(impl Storage + ?Sized),
+    operation: impl Clone + Operation<Output = WriteResult<T, E>>,
+    at: Moment,
+    is_blocked: impl Fn(&Result<T, E>) -> bool,
+) -> Result<T, E> {
+    let result = write(storage, operation.clone(), at);
+    if is_blocked(&result) && sweep_if_due(storage, at) == Ok(true) {
+        write(storage, operation, at)
+    } else {
+        result
+    }
+}
+
+/// Removes the streams that have expired by the settled time. Returns whether there were any.
 fn sweep_if_due(storage: &(impl Storage + ?Sized), at: Moment) -> Result<bool, StorageError> {
     let cutoff = Moment { wall: at.settled, ..at };
     Ok(storage.has_due(cutoff)? && expire(storage, cutoff, at)? > 0)

@@ -1,8 +1,9 @@
 //! Creates a stream, or confirms that it exists as described (protocol section 5.1).
 
 use weir_protocol::reason::{FaultReason, Mismatch};
+use weir_protocol::validity::framed;
 use weir_protocol::{
-    ContentType, Create, CreateFailure, CreateStreamResult, Created, Feature, Lifetime, Offset, Precondition,
+    ContentType, Create, CreateFailure, CreateStreamResult, Created, Feature, Lifetime, Offset, Payload, Precondition,
     StreamName, TailEvent, Unmet, Window,
 };
 
@@ -34,7 +35,7 @@ pub(super) fn apply(
     if existing.is_none() && command.precondition.unwrap_or_default() != Precondition::default() {
         return Err(precondition::refusal(Unmet::Incarnation(None)));
     }
-    let result = create(overlay, name, command.request, command.origin, command.window, at);
+    let result = create(overlay, &command, at);
     let result = to_result(result)?;
     if result.is_ok()
         && let Some(mut record) = overlay.load(name)?
@@ -58,30 +59,26 @@ pub(super) fn apply(
     Ok(target.reply(result))
 }
 
-fn create(
-    overlay: &mut Overlay<'_>,
-    name: &StreamName,
-    create: Create,
-    resolved: Option<ResolvedOrigin>,
-    window: Window,
-    at: Moment,
-) -> Result<Created, Stop<CreateFailure>> {
+fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> Result<Created, Stop<CreateFailure>> {
+    let name = &command.name;
+    let create = &command.request;
+    let window = command.window;
     if let Some(mut record) = overlay.load(name)? {
         if record.state == State::Importing {
             return Err(Stop::Refused(FaultReason::BeingImported.fault().into()));
         }
-        if is_retried_create(&record, name, resolved.as_ref()) {
+        if is_retried_create(&record, name, command.origin.as_ref()) {
             return Ok(response(CreateStreamResult::Created, &record));
         }
         if !record.is_expired(at) {
-            let confirmed = confirm(&record, &create, window).map_err(Stop::Refused)?;
+            let confirmed = confirm(&record, create, window).map_err(Stop::Refused)?;
             if overlay.rules().has(Feature::RenewalByCreate) && record.touch(at) {
                 overlay.put_stream(name, record);
             }
             return Ok(confirmed);
         }
         if overlay.rules().has(Feature::ConfirmedExpiry)
-            && let Some(result) = protect_expired(&record, &create, window, at)
+            && let Some(result) = protect_expired(&record, create, window, at)
         {
             return result.map_err(Stop::Refused);
         }
@@ -93,7 +90,7 @@ fn create(
     }
     let content_type = create.content_type.as_ref();
     let lifetime = create.lifetime;
-    let origin = match (&create.fork, resolved) {
+    let origin = match (&create.fork, command.origin.clone()) {
         (Some(_), Some(ResolvedOrigin::Existing)) => return Err(Stop::Refused(CreateFailure::Elsewhere)),
         (Some(request), Some(ResolvedOrigin::Retained(retained))) => {
             remote::adopt(retained, window.earliest, request, at)?
@@ -110,14 +107,15 @@ fn create(
             fork: None,
         },
     };
-    let room = overlay.check_room(name, create.payload.stored_bytes());
+    let payload = first_messages(command, &origin.content_type).map_err(Stop::Refused)?;
+    let room = overlay.check_room(name, payload.stored_bytes());
     room.map_err(|fault| Stop::Refused(fault.into()))?;
     let too_long = Stop::Refused(CreateFailure::TooLong);
-    let tail = origin.base.checked_add(create.payload.stored_bytes()).ok_or(too_long)?;
+    let tail = origin.base.checked_add(payload.stored_bytes()).ok_or(too_long)?;
     let mut record = StreamRecord {
         base: origin.base,
         tail,
-        message_count: create.payload.lengths().len() as u64,
+        message_count: payload.lengths().len() as u64,
         closed: create.closed,
         fork: origin.fork,
         ..StreamRecord::new(overlay.allocate_id()?, origin.content_type, origin.lifetime, at)
@@ -136,11 +134,21 @@ fn create(
         }
     }
     crate::features::split::created(overlay, name, &mut record, at)?;
-    overlay.append(record.id, record.base.position(), create.payload);
+    overlay.append(record.id, record.base.position(), payload);
     announce(overlay, name, &record)?;
     let response = response(CreateStreamResult::Created, &record);
     overlay.put_stream(name, record);
     Ok(response)
+}
+
+/// The messages as the new stream stores them. Only the rules can be sure of the type that a fork inherits.
+fn first_messages(command: &command::Create, content_type: &ContentType) -> Result<Payload, CreateFailure> {
+    let payload = &command.request.payload;
+    if command.is_unframed {
+        framed(Some(content_type), payload).map_err(|_| CreateFailure::SourceTypeMismatch(content_type.clone()))
+    } else {
+        Ok(payload.clone())
+    }
 }
 
 /// Tells watchers and subscriptions of a new stream.

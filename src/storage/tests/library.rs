@@ -307,7 +307,11 @@ fn released_trait_stores_no_wrong_json() {
         fork: None,
         ..fork.clone()
     };
-    let commands = [("a", source), ("b", fork)].map(|(stream, create)| weir_storage::Command {
+    let invalid = Create {
+        payload: payload("{"),
+        ..fork.clone()
+    };
+    let commands = [("a", source), ("b", fork), ("c", invalid)].map(|(stream, create)| weir_storage::Command {
         at: after(0),
         op: weir_storage::Op::Create(name(stream), create),
     });
@@ -319,6 +323,7 @@ fn released_trait_stores_no_wrong_json() {
     weir_storage::Storage::apply(&storage, batch).unwrap();
     let stored = storage.read(&name("b"), ReadFrom::Start, 100, after(0)).unwrap();
     assert_eq!(stored.value.into_chunks().concat(), b"56,56,");
+    assert!(storage.head(&name("c"), after(0)).is_err());
 }
 
 #[test]
@@ -413,6 +418,16 @@ fn create_frees_the_space_of_the_expired_stream_that_it_replaces() {
     }
     let files = ["streams", "trash"].map(|folder| std::fs::read_dir(dir.path().join(folder)).unwrap().count());
     assert_eq!(files, [1, 0]);
+}
+
+#[test]
+fn create_with_a_wrong_time_removes_no_other_stream() {
+    with_each(Limits::default(), |storage| {
+        create(storage, "a", TEXT, Lifetime::Ttl(10));
+        let created = storage.create_stream(&name("b"), config(TEXT, Lifetime::Forever), after(86_400));
+        created.unwrap();
+        assert!(storage.head(&name("a"), after(1)).is_ok());
+    });
 }
 
 #[test]

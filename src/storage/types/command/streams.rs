@@ -28,6 +28,8 @@ pub struct Create {
     pub origin: Option<ResolvedOrigin>,
     /// The snapshot of a source in another group.
     pub inherited_snapshot: Option<Offset>,
+    /// The rules frame the messages if the stream inherits the type JSON. Only the released trait needs that.
+    pub(crate) is_unframed: bool,
 }
 
 impl Create {
@@ -43,6 +45,7 @@ impl Create {
             start_timeout: None,
             origin: None,
             inherited_snapshot: None,
+            is_unframed: false,
         }
     }
 }
