@@ -7,7 +7,7 @@ use crate::time::Timestamp;
 /// How long a stream lives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Lifetime {
-    /// Until it is deleted.
+    /// Until it is deleted. In the request for a fork, it means the source's lifetime.
     #[default]
     Forever,
     /// A sliding window in seconds. Every read and write renews it; HEAD does not.

@@ -31,6 +31,9 @@ impl Location {
             Self::Memory => wrap(MemoryStorage::new(), limits),
             Self::File(dir) => wrap(FileStorage::open(&FileOptions { dir })?, limits),
             Self::Redb(path) => {
+                if let Some(dir) = path.parent() {
+                    std::fs::create_dir_all(dir).map_err(|error| StorageError::from(error).at(&path))?;
+                }
                 let options = RedbOptions {
                     path,
                     cache_bytes: REDB_CACHE_BYTES,

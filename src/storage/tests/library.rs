@@ -431,6 +431,15 @@ fn create_with_a_wrong_time_removes_no_other_stream() {
 }
 
 #[test]
+fn open_creates_missing_directories() {
+    for index in 1..3 {
+        let dir = tempfile::tempdir().unwrap();
+        let location = locations(&dir.path().join("missing"))[index].clone();
+        location.open(Limits::default()).unwrap();
+    }
+}
+
+#[test]
 fn failed_open_names_its_path() {
     let file = tempfile::NamedTempFile::new().unwrap();
     for location in &locations(file.path())[1..] {
