@@ -17,7 +17,7 @@ const BLOCK_BYTES: usize = 64 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct MemoryDisk {
     files: Mutex<BTreeMap<PathBuf, Arc<MemoryFile>>>,
-    added_bytes: watch::Sender<u64>,
+    used_bytes: watch::Sender<u64>,
 }
 
 /// A file in memory.
@@ -27,7 +27,7 @@ struct MemoryFile {
     blocks: RwLock<Vec<Vec<u8>>>,
     size: AtomicU64,
     /// That of its disk.
-    added_bytes: watch::Sender<u64>,
+    used_bytes: watch::Sender<u64>,
 }
 
 fn not_found(path: &Path) -> io::Error {
@@ -39,9 +39,9 @@ impl MemoryDisk {
         self.files.lock()
     }
 
-    /// By how much its files have grown in all.
-    pub(crate) fn added_bytes(&self) -> watch::Receiver<u64> {
-        self.added_bytes.subscribe()
+    /// How much memory its files take.
+    pub(crate) fn used_bytes(&self) -> watch::Receiver<u64> {
+        self.used_bytes.subscribe()
     }
 }
 
@@ -62,7 +62,7 @@ impl Disk for MemoryDisk {
         let file = Arc::new(MemoryFile {
             blocks: RwLock::default(),
             size: AtomicU64::default(),
-            added_bytes: self.added_bytes.clone(),
+            used_bytes: self.used_bytes.clone(),
         });
         self.files().insert(path.to_owned(), Arc::clone(&file));
         Ok(file)
@@ -88,6 +88,13 @@ impl Disk for MemoryDisk {
 
     fn sync_dir(&self, _dir: &Path) -> io::Result<()> {
         Ok(())
+    }
+}
+
+impl Drop for MemoryFile {
+    fn drop(&mut self) {
+        let bytes = self.blocks.get_mut().drain(..).count() * BLOCK_BYTES;
+        self.used_bytes.send_modify(|total| *total -= bytes as u64);
     }
 }
 
@@ -131,7 +138,7 @@ impl DiskFile for MemoryFile {
             let (number, start) = locate(offset + done as u64);
             while blocks.len() <= number {
                 blocks.push(vec![0; BLOCK_BYTES]);
-                self.added_bytes.send_modify(|total| *total += BLOCK_BYTES as u64);
+                self.used_bytes.send_modify(|total| *total += BLOCK_BYTES as u64);
             }
             let length = (bytes.len() - done).min(BLOCK_BYTES - start);
             blocks[number][start..start + length].copy_from_slice(&bytes[done..done + length]);
@@ -163,7 +170,7 @@ mod tests {
         file.allocate(1 << 30).unwrap();
         let boundary = BLOCK_BYTES as u64;
         file.write_at(b"abc", boundary - 1).unwrap();
-        assert_eq!(*disk.added_bytes().borrow(), 2 * boundary);
+        assert_eq!(*disk.used_bytes().borrow(), 2 * boundary);
 
         let mut read = [1; 5];
         file.read_at(&mut read, boundary - 2).unwrap();
@@ -171,5 +178,9 @@ mod tests {
         file.read_at(&mut read, (1 << 30) - 5).unwrap();
         assert_eq!(read, [0; 5]);
         assert!(file.read_at(&mut read, (1 << 30) - 4).is_err());
+
+        drop(file);
+        disk.remove(Path::new("segment")).unwrap();
+        assert_eq!(*disk.used_bytes().borrow(), 0);
     }
 }

@@ -18,12 +18,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::{LogRoom, rest};
 use weir_journal::{Capacity, Disk, DiskFile, Metadata};
 use weir_protocol::StreamFault;
 
 use super::damage::JOURNAL_DIR;
+use super::memory::MemoryDisk;
 
 /// The fraction of the disk that is reserved for writes accepted earlier, within bounds.
 const RESERVED_PART: u64 = 16;
@@ -58,6 +60,12 @@ const SCARCE_BYTES: u64 = 4 << 30;
 /// With more free space than [`SCARCE_BYTES`], the reserve file is not created before the memtables hold this much.
 const BUSY_MEMTABLE_BYTES: u64 = 1 << 20;
 
+/// Writes wait while a journal in memory has this size.
+pub(crate) const MAX_MEMORY_JOURNAL_BYTES: u64 = 8 << 20;
+
+/// Only in case that journal cannot shrink.
+const MEMORY_JOURNAL_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A measurement of the stores, which are opened later.
 type Gauge<T> = OnceLock<Box<dyn Fn() -> T + Send + Sync>>;
 
@@ -80,6 +88,8 @@ pub(crate) struct DiskSpace {
     has_refused: Gauge<bool>,
     /// Returns whether the streams of a node without a disk have used up their share of its memory.
     is_memory_full: Gauge<bool>,
+    /// The size of the journal of such a node.
+    memory_journal_bytes: Option<watch::Receiver<u64>>,
     /// See [`super::log_room`].
     log_room: Mutex<LogRoom>,
     /// Held while a store is being shrunk, which needs extra space for a moment.
@@ -206,6 +216,22 @@ impl DiskSpace {
 
     pub(crate) fn set_log_room(&self, room: LogRoom) {
         *self.log_room.lock() = room;
+    }
+
+    /// For a node that keeps everything in memory, with its journal on `disk`.
+    pub(crate) fn in_memory(disk: &MemoryDisk) -> Self {
+        Self {
+            memory_journal_bytes: Some(disk.used_bytes()),
+            ..Self::default()
+        }
+    }
+
+    /// Holds a write back while a journal in memory is being emptied. No disk slows its writers down.
+    pub(crate) async fn until_journal_is_small(&self) {
+        if let Some(mut bytes) = self.memory_journal_bytes.clone() {
+            let small = bytes.wait_for(|bytes| *bytes < MAX_MEMORY_JOURNAL_BYTES);
+            let _ = tokio::time::timeout(MEMORY_JOURNAL_TIMEOUT, small).await;
+        }
     }
 
     /// Whether the node has no disk, and keeps its streams in memory.

@@ -87,7 +87,7 @@ impl DataDirectory {
 
     pub(super) fn space(&self) -> DiskSpace {
         if self.in_memory {
-            DiskSpace::default()
+            DiskSpace::in_memory(&self.memory_disk)
         } else {
             DiskSpace::of(Arc::clone(&self.disk), &self.dir)
         }

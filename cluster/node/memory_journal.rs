@@ -7,40 +7,59 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::disk::MAX_MEMORY_JOURNAL_BYTES;
 use crate::replicas::ReplicaManager;
 
 /// In place of the setting. It matters only for the meta group, whose entries are moved on at each step.
 pub(super) const KEEP_LOG_BYTES: u64 = 4096;
 
-/// By how much the journal grows between two steps.
-const STEP_BYTES: u64 = 4 << 20;
+/// The journal is emptied when it has this size. Writes [wait](crate::disk::DiskSpace::until_journal_is_small) at twice that.
+const STEP_BYTES: u64 = MAX_MEMORY_JOURNAL_BYTES / 2;
 
-/// A purge takes effect a moment after its checkpoint.
+/// A purge takes effect a moment after its checkpoint, and so does an erasure.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-const PURGE_TIMEOUT: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Purges the logs and frees their segments whenever `added_bytes` has grown by a step.
-pub(super) async fn keep_small(manager: Arc<ReplicaManager>, mut added_bytes: watch::Receiver<u64>) {
-    let mut next_step = STEP_BYTES;
-    while added_bytes.wait_for(|bytes| *bytes >= next_step).await.is_ok() {
+/// Purges the logs and frees their segments whenever `used_bytes` has reached a step.
+pub(super) async fn keep_small(manager: Arc<ReplicaManager>, mut used_bytes: watch::Receiver<u64>) {
+    let journal = &manager.context().journal;
+    while used_bytes.wait_for(|bytes| *bytes >= STEP_BYTES).await.is_ok() {
         purge_logs(&manager).await;
-        next_step = *added_bytes.borrow() + STEP_BYTES;
-        manager.context().journal.erase();
+        let erasing = journal.erase();
+        let polls = Polls::start();
+        while polls.pause().await && !journal.is_erased(erasing).unwrap_or(false) {}
     }
 }
 
+/// Without this, an erasure would copy the entries into the next segment.
 async fn purge_logs(manager: &ReplicaManager) {
     for group in manager.groups() {
         let Some(local) = group.host.local() else { continue };
         let applied = local.replica.observer.status().applied;
-        let is_purged = || local.replica.checkpointer.purge_until(applied);
-        if !is_purged() {
+        let polls = Polls::start();
+        // openraft purges only up to the snapshot that it knows of, which may be that of the checkpoint before.
+        while !local.replica.checkpointer.purge_until(applied) {
             group.host.checkpoint().await;
+            if !polls.pause().await {
+                break;
+            }
         }
-        // Otherwise the journal would copy the entries into its next segment.
-        let deadline = Instant::now() + PURGE_TIMEOUT;
-        while !is_purged() && Instant::now() < deadline {
-            sleep(POLL_INTERVAL).await;
-        }
+    }
+}
+
+struct Polls {
+    deadline: Instant,
+}
+
+impl Polls {
+    fn start() -> Self {
+        let deadline = Instant::now() + POLL_TIMEOUT;
+        Self { deadline }
+    }
+
+    /// Pauses, and returns whether time is left.
+    async fn pause(&self) -> bool {
+        sleep(POLL_INTERVAL).await;
+        Instant::now() < self.deadline
     }
 }

@@ -402,7 +402,7 @@ impl Opening {
                 .is_some_and(|manager| manager.streams_in_memory_bytes() >= share_bytes)
         });
         if self.data_dir.in_memory {
-            let task = memory_journal::keep_small(Arc::clone(&manager), self.data_dir.memory_disk.added_bytes());
+            let task = memory_journal::keep_small(Arc::clone(&manager), self.data_dir.memory_disk.used_bytes());
             self.until_stopped().spawn_critical("memory journal", task);
         }
         let flush = flush_memtables(Arc::clone(&manager), Arc::clone(&self.flush_requested));

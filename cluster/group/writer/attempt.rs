@@ -96,6 +96,7 @@ impl Writer {
         batch: &mut pb::Batch,
         spans: &Spans,
     ) -> Result<impl Future<Output = Result<ApplyResult, WriteError>> + Send + use<>, AttemptError> {
+        self.host.context.disk.until_journal_is_small().await;
         let has_space = if batch_needs_room(batch) {
             self.host.has_space() && !self.host.is_majority_full()
         } else {
