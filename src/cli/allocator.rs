@@ -5,6 +5,8 @@ use std::env;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
+use weir_server::config::{ConfigArgs, memory_limit};
+
 #[cfg(all(feature = "jemalloc", target_os = "linux"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -37,13 +39,22 @@ pub(crate) fn disable_huge_pages() {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
-/// In a small container, replaces this process by one whose allocator returns memory sooner. Its options are read only at the
+/// The limit that the allocator must allow for. A configuration in a pipe is left alone, as it can be read only once.
+fn limit_of(args: &ConfigArgs) -> Option<u64> {
+    if args.file.as_ref().is_some_and(|path| !path.is_file()) {
+        return memory_limit();
+    }
+    let (config, _) = args.load().ok()?;
+    config.allocator_limit()
+}
+
+/// With little memory, replaces this process by one whose allocator returns memory sooner. Its options are read only at the
 /// start, and changing them later would take `unsafe`. Must precede reading any input, which may be a pipe.
-pub(crate) fn fit_to_memory_limit() {
+pub(crate) fn fit_to_memory_limit(args: &ConfigArgs) {
     if !cfg!(all(feature = "jemalloc", target_os = "linux")) || env::var_os(OPTIONS_VARIABLE).is_some() {
         return;
     }
-    if let Some(options) = weir_server::config::memory_limit().and_then(options)
+    if let Some(options) = limit_of(args).and_then(options)
         && let Ok(program) = env::current_exe()
     {
         let mut command = Command::new(program);

@@ -89,12 +89,12 @@ impl Cli {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self.command {
             Command::Dev(args) => {
-                allocator::fit_to_memory_limit();
+                allocator::fit_to_memory_limit(&args.config);
                 let (config, _) = args.config.load()?;
                 block_on(config.runtime_builder(), args.run(&config))?;
             }
             Command::Serve(args) => {
-                allocator::fit_to_memory_limit();
+                allocator::fit_to_memory_limit(&args.config);
                 let (config, _) = args.config.load()?;
                 block_on(config.runtime_builder(), args.run(&config))?;
             }

@@ -5,7 +5,7 @@ use std::{env, thread};
 use tokio::runtime::Builder;
 use weir_cluster::MemoryBudget;
 
-use super::{Config, Settings, Source, memory_limit};
+use super::{Config, Settings, Source, Storage, memory_limit};
 
 /// The smallest `memory_bytes`. An idle node takes about half of it.
 pub(super) const MIN_MEMORY_BYTES: u64 = 128 << 20;
@@ -59,6 +59,18 @@ impl Config {
             builder.worker_threads(budget.worker_threads(cores));
         }
         builder
+    }
+
+    /// The memory limit that the allocator should allow for. With the storage `memory`, streams take half of the budget, and no
+    /// disk bounds how fast memory is freed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allocator_limit(&self) -> Option<u64> {
+        match (self.storage, self.memory_bytes) {
+            (Storage::Memory, 0) => memory_limit().map(|bytes| bytes / 4),
+            (Storage::Memory, bytes) => Some(bytes / 4),
+            _ => memory_limit(),
+        }
     }
 
     /// See [`MemoryBudget::pressure_bytes`].
