@@ -29,12 +29,19 @@ pub(super) fn apply_budget(settings: &mut Settings) {
     };
     let budget = budget(number("memory_bytes"));
     let read_bytes = number("max_read_bytes").max(weir_http::Settings::default().max_read_bytes);
+    let mut body_bytes = number("max_body_bytes");
+    let is_in_memory = settings.get("storage").is_some_and(|storage| storage.text == "memory");
+    let is_default = settings
+        .get("max_body_bytes")
+        .is_some_and(|body| body.source == Source::Default);
+    if is_in_memory && is_default {
+        // A write takes several times its size, and the streams have taken their share for good.
+        body_bytes = body_bytes.min(budget.body_bytes());
+    }
     for (name, bytes) in [
+        ("max_body_bytes", body_bytes),
         ("cache_bytes", budget.cache_bytes()),
-        (
-            "max_inflight_body_bytes",
-            budget.body_bytes().max(number("max_body_bytes")),
-        ),
+        ("max_inflight_body_bytes", budget.body_bytes().max(body_bytes)),
         ("max_inflight_answer_bytes", budget.response_bytes().max(read_bytes)),
     ] {
         if let Some(setting) = settings.get_mut(name)
@@ -131,6 +138,17 @@ mod tests {
         assert_eq!(shares(&[small, ("cache_bytes", "256MiB")]).unwrap(), [256, 32, 32]);
         let large_messages = [small, ("max_body_bytes", "40MiB"), ("max_read_bytes", "64MiB")];
         assert_eq!(shares(&large_messages).unwrap(), [48, 40, 64]);
+    }
+
+    #[test]
+    fn only_smallest_nodes_in_memory_take_smaller_bodies() {
+        let body_mib = |flags: &[_]| shares(flags).unwrap()[1];
+        let memory = ("storage", "memory");
+        let smallest = ("memory_bytes", "128MiB");
+        assert_eq!(body_mib(&[memory, smallest]), 8);
+        assert_eq!(body_mib(&[smallest]), 16);
+        assert_eq!(body_mib(&[memory, ("memory_bytes", "256MiB")]), 16);
+        assert_eq!(body_mib(&[memory, smallest, ("max_body_bytes", "12MiB")]), 12);
     }
 
     #[test]
