@@ -120,8 +120,8 @@ pub(super) fn expire(storage: &(impl Storage + ?Sized), cutoff: Moment, at: Mome
     Ok(removed)
 }
 
-/// Repeats a write after a sweep, if expired streams may have blocked it by keeping a name or space. No other write sweeps, so that
-/// one with a wrong time harms no other stream.
+/// Repeats a write after a sweep, if expired streams may have blocked it by keeping a name or space. No other write sweeps, as a
+/// sweep at a wrong time removes other streams too.
 fn write_or_sweep<T, E: From<StreamFault>>(
     storage: &(impl Storage + ?Sized),
     operation: impl Clone + Operation<Output = WriteResult<T, E>>,
