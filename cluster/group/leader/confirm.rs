@@ -61,7 +61,10 @@ impl LeaderTracker {
     fn needs_confirmation(&self) -> bool {
         let has_readers = || self.confirmations.contact.receiver_count() > 0 || !self.host.watchers.is_empty();
         let has_failed = self.confirmations.failing_since.lock().is_some();
-        !self.host.has_only_replica() && (has_failed || has_readers() || self.host.context.health.has_failing_link())
+        // One ping that gets through does not show that a node which is cut off is back.
+        let health = &self.host.context.health;
+        let is_in_doubt = || health.is_cut_off() || health.has_failing_link();
+        !self.host.has_only_replica() && (has_failed || has_readers() || is_in_doubt())
     }
 
     async fn confirm(&self) -> Option<()> {

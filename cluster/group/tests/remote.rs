@@ -25,7 +25,7 @@ use crate::background::Supervisor;
 use crate::disk::DiskSpace;
 use crate::group::remote::choose_reader;
 use crate::group::{Group, NodeContext, Routing, RoutingTable};
-use crate::health::{Delays, LocalFacts, Ping};
+use crate::health::{Delays, LocalFacts, Ping, ReplicaState};
 use crate::tier::Tier;
 use crate::time::{ClusterTime, SystemClock};
 
@@ -270,6 +270,34 @@ async fn node_in_an_outage_forwards_only_eventual_reads() {
     let reading = tokio::spawn(async move { group.reader.head(Client::node(), &name(), Consistency::Eventual).await });
     world.until_asked(Method::Head, 1).await;
     reading.abort();
+}
+
+/// Otherwise its requests would wait as if it had just reached the leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_is_cut_off_confirms_although_its_last_pings_succeeded() {
+    let world = World::new().await;
+    let health = &world.groups[0].context().health;
+    for (seconds_ago, has_responded) in [(4, false), (1, false), (0, true)] {
+        let pings = [2, 3].map(|node| Ping {
+            node,
+            sent_at: tokio::time::Instant::now() - Duration::from_secs(seconds_ago),
+            response: has_responded.then(Default::default),
+            has_ended: false,
+            uptime: Duration::ZERO,
+        });
+        pings.iter().for_each(|ping| health.note_ping(ping));
+        health.note_round(Delays::default(), pings.into());
+        health.update(LocalFacts {
+            node: 1,
+            replicas: ReplicaState::Current,
+            placements: vec![vec![1, 2, 3]],
+            without_leader_for: Duration::from_secs(10),
+            ..LocalFacts::default()
+        });
+    }
+    assert!(health.is_cut_off());
+    assert!(!health.has_failing_link());
+    world.until_asked(Method::ReadIndex, 1).await;
 }
 
 #[test]
