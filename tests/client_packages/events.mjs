@@ -57,7 +57,7 @@ function freezable({ onBody, ...options } = {}) {
   return { client, freeze: () => void (thawed = withResolvers()), thaw: () => thawed.resolve() }
 }
 
-/** Each writes a reply, and returns its response, the state that the backend was told, and the calls of `onFinish`. */
+/** Each writes a reply, and returns its response and the state that the backend was told. */
 const WAYS = {
   async begin(client, name, generate, errors, instant) {
     let ended
@@ -65,7 +65,8 @@ const WAYS = {
     const callbacks = { onEnd: (reply) => (ended = reply), onFinish: (reply) => finished.push(reply), onError: (error) => errors.push(error) }
     const sent = await sentBy(client.replies.begin(name, generate, { ...PATIENT, instant, ...callbacks }))
     assert.deepEqual(ended, await weir.replies.read(name))
-    return [sent, ended.state, finished]
+    assert.deepEqual(finished, [{ ...ended, isStored: true }])
+    return [sent, ended.state]
   },
   "begin, not instant": (...parameters) => WAYS.begin(...parameters, false),
   async write(client, name, generate, errors) {
@@ -73,7 +74,8 @@ const WAYS = {
     const sent = sentBy(await weir.replies.resume(name))
     const finished = []
     const state = await client.replies.write(name, generate, { onFinish: (reply) => finished.push(reply) }).catch((error) => (errors.push(error), "failed"))
-    return [await sent, state, finished]
+    assert.deepEqual(finished, [{ ...(await weir.replies.read(name)), isStored: true }])
+    return [await sent, state]
   },
 }
 
@@ -84,22 +86,14 @@ async function checkWay(way, shared) {
     void ending()
     await hang()
   }
-  let drainedAt = Infinity
-  function drain() {
-    drainedAt = performance.now()
-    return client.replies.drain({ timeoutMs: 1 })
-  }
   const last = {
     return: [],
     throw: [() => Promise.reject(new Error("a secret"))],
     invalid: [undefined, hang],
     stop: [() => end(() => weir.replies.stop(name))],
-    drain: [() => end(drain)],
+    drain: [() => end(() => client.replies.drain({ timeoutMs: 1 }))],
   }[shared.end]
-  const [sent, state, finished] = await WAYS[way](client, name, model(...shared.events, ...last), errors)
-  // A drain waits only so long for the end to be stored.
-  const hasGivenUp = performance.now() - drainedAt >= 1500 && finished[0]?.isStored === false
-  assert.deepEqual(finished, [{ ...(await weir.replies.read(name)), isStored: !hasGivenUp }])
+  const [sent, state] = await WAYS[way](client, name, model(...shared.events, ...last), errors)
   assert.deepEqual([state, errors.length], [shared.state, Number(shared.state === "failed")])
   assert.deepEqual(sent, await checkStored(name, shared))
 }

@@ -7,7 +7,6 @@ import http.server
 import json
 import re
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
@@ -68,10 +67,6 @@ def reserved(name):
 class SharedCases(UnhurriedCase):
     maxDiff = None
 
-    def setUp(self):
-        super().setUp()
-        self.ended_at = {}
-
     def steps(self, case, wait):
         last = {"return": [], "throw": [KeyError("secret")], "invalid": [{1}, wait]}
         return [*case["events"], *last.get(case["end"], [wait])]
@@ -80,7 +75,6 @@ class SharedCases(UnhurriedCase):
         """Ends a reply whose model waits."""
         if case["end"] in ("stop", "drain"):
             wait_until(lambda: (reply := weir.replies.read(name)) and reply.events == case["events"], "the events")
-            self.ended_at[name] = time.monotonic()
             weir.replies.stop(name) if case["end"] == "stop" else drain()
 
     def write_async(self, name, case, way, **options):
@@ -132,10 +126,7 @@ class SharedCases(UnhurriedCase):
             self.assertEqual(ended, [weir.replies.read(name)])
             state = ended[0].state
         self.assertEqual((state, len(errors)), (case["state"], case["state"] == "failed"))
-        # A drain waits only so long for the end to be stored.
-        is_overdue = case["end"] == "drain" and time.monotonic() - self.ended_at[name] >= 1.5
-        has_given_up = is_overdue and not finished[0].is_stored
-        self.assertEqual(finished, [FinishedReply(events=case["events"], state=state, is_stored=not has_given_up)])
+        self.assertEqual(finished, [FinishedReply(events=case["events"], state=state, is_stored=True)])
         self.assertEqual(sent, self.check_stored(name, case))
 
     def check_abandoned(self, case):
