@@ -161,8 +161,7 @@ impl Attempt<'_> {
         if planned.discards {
             self.check_needed()?;
             self.copier.close(self.group, self.replica).await?;
-            let old = self.copy_file().at(store.clone());
-            blocking(move || old.files.remove(&old.path)).await??;
+            self.copier.discard(&store).await?;
         }
         let fetch = async {
             self.download(holds.session, planned, history).await?;

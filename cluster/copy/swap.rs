@@ -75,6 +75,18 @@ impl Copier {
         released.map_err(|_| CopyError::Interrupted("the old store is still in use"))
     }
 
+    /// Deletes a closed store, to make room for its copy. The marker tells a restart that the store was not lost.
+    pub(super) async fn discard(&self, store: &Path) -> Result<(), CopyError> {
+        let files = Arc::clone(&self.manager.options().files);
+        let store = store.to_owned();
+        let remove = blocking(move || {
+            // If the disk has no space even for the marker, only the removal helps.
+            let _ = SnapshotMark::of_store(Arc::clone(&files), &store).and_then(|mark| mark.set());
+            files.remove(&store)
+        });
+        Ok(remove.await??)
+    }
+
     /// Moves the copy over `store`, and opens the replica.
     pub(super) async fn install(&self, group: &Arc<Group>, replica: u64, store: &Path) -> Result<(), CopyError> {
         let _lock = self.manager.lock().await.ok_or(CopyError::NotNeeded)?;

@@ -2,6 +2,7 @@
 //!
 //! Such a state is ahead of its own log until the log catches up. In any other case, a state ahead of its log means
 //! that the log was lost. The marker is set before the snapshot replaces the state, and cleared by the next checkpoint.
+//! So a marker without its state means that the state was deleted to make room for a snapshot.
 
 use std::io;
 use std::path::{Path, PathBuf};

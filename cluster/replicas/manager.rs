@@ -14,7 +14,8 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 use weir_consensus::blocking::on_its_own_thread;
 use weir_consensus::raft::{
-    ADVICE, OpenReplicaError, RaftSettings, Replica, ReplicaOptions, has_diverged, is_full, last_committed,
+    ADVICE, OpenReplicaError, RaftSettings, Replica, ReplicaOptions, ReplicatedState as _, has_diverged, is_full,
+    last_committed,
 };
 use weir_consensus::version::Versions;
 use weir_journal::{Disk, ReplicaKey, SubmitError};
@@ -93,6 +94,8 @@ pub(crate) enum HostError {
     Replica(#[from] OpenReplicaError),
     #[error("the journal in {path} lacks entries: {source}")]
     LogLost { path: PathBuf, source: OpenReplicaError },
+    #[error("the store in {path} was deleted to make room for a copy, which no other replica can send")]
+    Discarded { path: PathBuf },
     #[error("group {group} cannot continue after the recovery: {source}")]
     Recovery { group: u64, source: std::io::Error },
 }
@@ -111,7 +114,7 @@ impl HostError {
             Self::Store { source, .. } => source.violation(),
             Self::State { source, .. } | Self::Recovery { source, .. } => Violation::behind(source),
             Self::Replica(source) | Self::LogLost { source, .. } => source.violation.clone(),
-            Self::Directory { .. } => None,
+            Self::Directory { .. } | Self::Discarded { .. } => None,
         }
     }
 
@@ -124,7 +127,15 @@ impl HostError {
                 Some("the file is missing, or older than the log".to_owned())
             }
             Self::Replica(error) => error.log_damage().map(str::to_owned),
-            Self::Directory { .. } | Self::LogLost { .. } | Self::Recovery { .. } => None,
+            Self::Directory { .. } | Self::LogLost { .. } | Self::Discarded { .. } | Self::Recovery { .. } => None,
+        }
+    }
+
+    /// The replica's issue, if a copy of another replica's store would end it.
+    fn need_for_copy(&self) -> Option<HealthIssue> {
+        match self {
+            Self::Discarded { .. } => Some(HealthIssue::Lagging),
+            _ => self.damage().map(Damage::new).map(HealthIssue::Damaged),
         }
     }
 }
@@ -375,7 +386,7 @@ impl ReplicaManager {
         if *is_ended { None } else { Some(is_ended) }
     }
 
-    /// Opens a replica. If its store is damaged or its log violates an invariant, the replica stays offline, and the node serves
+    /// Opens a replica. If its store is damaged or missing, or its log violates an invariant, the replica stays offline, and the node serves
     /// its other groups. Needs [`Self::lock`].
     pub(crate) async fn host_or_await_rebuild(
         &self,
@@ -386,9 +397,9 @@ impl ReplicaManager {
         let offline = match self.host(group, replica, state).await {
             Ok(()) => None,
             Err(error) => {
-                let issue = match (error.violation(), error.damage()) {
+                let issue = match (error.violation(), error.need_for_copy()) {
                     (Some(violation), _) => HealthIssue::Stopped(violation),
-                    (None, Some(cause)) if group.host.may_go_offline() => HealthIssue::Damaged(Damage::new(cause)),
+                    (None, Some(issue)) if group.host.may_go_offline() => issue,
                     _ => return Err(error),
                 };
                 let machine = Weak::new();
@@ -465,6 +476,7 @@ impl ReplicaManager {
         };
         let replica = opened.map_err(|error| match store_damage() {
             Some(damage) => damage,
+            None if error.is_state_lost && machine.came_by_snapshot() => HostError::Discarded { path: dir.clone() },
             None if is_log_lost(&self.context.journal, key, &*machine) => HostError::LogLost {
                 path: self.options.dir.with_file_name(JOURNAL_DIR),
                 source: error,

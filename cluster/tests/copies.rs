@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use weir_cluster::meta::NodeId;
 use weir_cluster::meta::internal::Command;
-use weir_cluster::{AdminError, Node, NodeSetup, RepairOptions};
-use weir_journal::{Capacity, Disk, DiskFile, RealDisk};
+use weir_cluster::{AdminError, Node, NodeSetup, NotReady, RepairOptions};
+use weir_journal::{Capacity, Disk, DiskFile, Metadata, RealDisk};
 use weir_protocol::Consistency;
 use weir_storage::{RealFiles, SparseFile, StoreFiles};
 use weir_test_kit::raft_log::purges_entry;
@@ -25,7 +25,12 @@ const MIB: u64 = 1 << 20;
 const PLENTY_BYTES: u64 = 448 * MIB;
 
 /// A large disk whose free space the test sets. Only unfinished copies take from it.
-struct Volume(AtomicU64);
+#[derive(Default)]
+struct Volume {
+    free_bytes: AtomicU64,
+    /// What each file seems to take besides its data.
+    padding_bytes: AtomicU64,
+}
 
 impl Volume {
     fn set_room(&self, bytes: u64) {
@@ -33,7 +38,7 @@ impl Volume {
     }
 
     fn set_free(&self, bytes: u64) {
-        self.0.store(bytes, Ordering::Relaxed);
+        self.free_bytes.store(bytes, Ordering::Relaxed);
     }
 }
 
@@ -70,12 +75,18 @@ impl Disk for Volume {
         RealDisk.remove_dir(dir)
     }
 
+    fn metadata(&self, path: &Path) -> io::Result<Metadata> {
+        let mut metadata = RealDisk.metadata(path)?;
+        metadata.allocated_bytes += self.padding_bytes.load(Ordering::Relaxed);
+        Ok(metadata)
+    }
+
     fn capacity(&self, dir: &Path) -> io::Result<Capacity> {
         let mut capacity = RealDisk.capacity(dir)?;
         capacity.total_bytes = 100 << 30;
         let copies = copy_path(dir).and_then(|path| path.metadata().ok());
         let copy_bytes = copies.map_or(0, |copy| copy.len());
-        capacity.free_bytes = self.0.load(Ordering::Relaxed).saturating_sub(copy_bytes);
+        capacity.free_bytes = self.free_bytes.load(Ordering::Relaxed).saturating_sub(copy_bytes);
         Ok(capacity)
     }
 }
@@ -153,7 +164,8 @@ impl Cluster {
         let (mut places, addresses) = places(count).await;
         let alarms = Alarms::of_this_test();
         alarms.record_raft_lines();
-        let volumes = Vec::from_iter((0..count).map(|_| Arc::new(Volume(AtomicU64::new(50 << 30)))));
+        let volumes = Vec::from_iter((0..count).map(|_| Arc::new(Volume::default())));
+        volumes.iter().for_each(|volume| volume.set_free(50 << 30));
         let quota = Arc::default();
         let opened = places.iter_mut().zip(&volumes);
         let nodes = join_all(opened.map(|(place, volume)| open(place, &addresses, volume, &quota))).await;
@@ -197,6 +209,13 @@ async fn until_settled(node: &Node) {
     .await;
 }
 
+async fn until_disk_is_blamed(node: &Node) {
+    eventually_async("the node says that its disk is full", || async {
+        node.admin().is_ready() == Err(NotReady::DiskFull)
+    })
+    .await;
+}
+
 /// The index of the node's last entry, and the size of its store.
 fn extent(node: &Node) -> (u64, u64) {
     let report = node.admin().report();
@@ -219,6 +238,19 @@ async fn append_beyond_usual_log(nodes: &[Node]) {
         })
         .await;
     }
+}
+
+/// Closes the last of three nodes, and appends until it needs a copy.
+async fn leave_last_node_behind(nodes: &mut Vec<Node>) {
+    let alarms = Alarms::of_this_test();
+    nodes.pop().unwrap().close().await.unwrap();
+    let (last_old, _) = extent(&nodes[0]);
+    let text = "y".repeat(MIB as usize);
+    eventually_async("a copy is cheaper than the log", || async {
+        append(&nodes[0], "old", &text).await;
+        alarms.count_raft_lines(|line| purges_entry(line, last_old + 2)) == 2
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -310,14 +342,7 @@ async fn copy_that_meets_a_quota_goes_to_another_node() {
 async fn copy_for_a_lagging_node_waits_for_room() {
     let (mut cluster, mut nodes) = Cluster::start(3).await;
     let alarms = Alarms::of_this_test();
-    nodes.pop().unwrap().close().await.unwrap();
-    let (last_old, _) = extent(&nodes[0]);
-    let text = "y".repeat(MIB as usize);
-    eventually_async("a copy is cheaper than the log", || async {
-        append(&nodes[0], "old", &text).await;
-        alarms.count_raft_lines(|line| purges_entry(line, last_old + 2)) == 2
-    })
-    .await;
+    leave_last_node_behind(&mut nodes).await;
     cluster.volumes[2].set_free(9 * MIB);
     nodes.push(cluster.reopen(2).await);
     eventually_async("the copy waits for room", || async {
@@ -328,6 +353,7 @@ async fn copy_for_a_lagging_node_waits_for_room() {
     .await;
     assert_eq!(alarms.copies(), 0);
     assert!(nodes[2].admin().is_ready().is_err());
+    until_disk_is_blamed(&nodes[2]).await;
     assert!(!nodes[0].admin().status().await.settled);
     append(&nodes[2], "old", "!").await;
 
@@ -335,6 +361,29 @@ async fn copy_for_a_lagging_node_waits_for_room() {
     until_settled(&nodes[0]).await;
     replicas_are_equal(&nodes).await;
     assert_eq!(alarms.copies(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn store_that_has_made_room_for_its_copy_is_not_damaged_after_a_restart() {
+    let (mut cluster, mut nodes) = Cluster::start(3).await;
+    leave_last_node_behind(&mut nodes).await;
+    let store = copy_path(cluster.places[2].dir.path()).unwrap().with_extension("redb");
+    // The copy fits only in place of the old store, and the quota keeps it from ending.
+    cluster.volumes[2].set_free(9 * MIB);
+    cluster.volumes[2].padding_bytes.store(500 * MIB, Ordering::Relaxed);
+    cluster.quota.is_set.store(true, Ordering::Relaxed);
+    let node = cluster.reopen(2).await;
+    eventually_async("the old store is deleted", || async { !store.exists() }).await;
+    until_disk_is_blamed(&node).await;
+    node.close().await.unwrap();
+
+    cluster.volumes[2].padding_bytes.store(0, Ordering::Relaxed);
+    cluster.quota.is_set.store(false, Ordering::Relaxed);
+    cluster.volumes[2].set_room(1000 * MIB);
+    nodes.push(cluster.reopen(2).await);
+    until_settled(&nodes[2]).await;
+    replicas_are_equal(&nodes).await;
+    assert_eq!(nodes[2].admin().repair_report().repaired, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

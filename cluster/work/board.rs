@@ -62,6 +62,14 @@ impl WorkBoard {
         }
     }
 
+    /// Whether the copy of this group's replica waits for disk space.
+    pub(crate) fn copy_lacks_room(&self, group: u64) -> bool {
+        let board = self.0.lock();
+        let copies = board.batches.get(&WorkKind::Copy);
+        let mut entries = copies.into_iter().flat_map(|batch| batch.entries.values());
+        entries.any(|entry| entry.group == Some(group) && matches!(entry.wait, Some(Wait::Room { .. })))
+    }
+
     /// The work of each kind that has any.
     pub(crate) fn report(&self) -> Vec<pb::WorkBatch> {
         let board = self.0.lock();

@@ -31,8 +31,18 @@ impl Host {
 
     /// The id of the replica on this node and its issue, unless it is healthy.
     pub(crate) fn health_issue(&self) -> Option<(u64, HealthIssue)> {
+        // A replica that needs a copy is offered no entries, so it refuses none for lack of space.
+        let copy_lacks_room = || self.context.work.copy_lacks_room(self.id);
         let Some(local) = self.hosted() else {
-            return self.offline().map(|offline| (offline.replica, offline.issue));
+            let offline = self.offline()?;
+            let is_full = offline.issue == HealthIssue::Lagging && copy_lacks_room();
+            let issue = if is_full { HealthIssue::DiskFull } else { offline.issue };
+            return Some((offline.replica, issue));
+        };
+        let is_disk_full = || {
+            local.lag.is_disk_full()
+                || local.machine.is_waiting_for_space()
+                || (local.replica.responder.needs_copy() && copy_lacks_room())
         };
         let issue = if let Some(violation) = local.replica.violation() {
             HealthIssue::Stopped(violation.clone())
@@ -40,7 +50,7 @@ impl Host {
             HealthIssue::Diverged(cause)
         } else if let Some(damage) = local.damage() {
             HealthIssue::Damaged(damage)
-        } else if local.lag.is_disk_full() || local.machine.is_waiting_for_space() {
+        } else if is_disk_full() {
             HealthIssue::DiskFull
         } else if local.lag.duration()? >= REPORTED_LAG {
             HealthIssue::Lagging
