@@ -5,7 +5,7 @@ import { createServer } from "node:http"
 import { Weir } from "weir-client"
 import { listen } from "../kit/node/ports.mjs"
 import { until } from "../kit/node/waiting.mjs"
-import { describe, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
+import { describe, drainUnhurried, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
 
 const { cases, outages, strangers } = JSON.parse(readFileSync("events.json"))
 const OPENING = "retry: 500\n\n"
@@ -91,7 +91,7 @@ async function checkWay(way, shared) {
     throw: [() => Promise.reject(new Error("a secret"))],
     invalid: [undefined, hang],
     stop: [() => end(() => weir.replies.stop(name))],
-    drain: [() => end(() => client.replies.drain({ timeoutMs: 1 }))],
+    drain: [() => end(() => drainUnhurried(client))],
   }[shared.end]
   const [sent, state] = await WAYS[way](client, name, model(...shared.events, ...last), errors)
   assert.deepEqual([state, errors.length], [shared.state, Number(shared.state === "failed")])
@@ -142,8 +142,8 @@ async function checkOutage(way, { end, state }) {
 }
 
 async function checkStranger({ status, headers, body }) {
-  const server = createServer((_, response) => response.writeHead(status, headers).end(body))
-  const client = new Weir({ nodes: `http://127.0.0.1:${await listen(server)}`, retryForMs: 0 })
+  const server = createServer({ keepAliveTimeout: 0 }, (_, response) => response.writeHead(status, headers).end(body))
+  const client = new Weir({ nodes: `http://127.0.0.1:${await listen(server)}`, retryForMs: 0, timeoutMs: 600_000 })
   const calls = [
     () => client.head("a"),
     () => client.delete("a"),

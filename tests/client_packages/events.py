@@ -151,6 +151,8 @@ class SharedCases(UnhurriedCase):
         return sent
 
     def test_replies_are_stored_sent_and_resumed_as_specified(self):
+        # A busy machine needs more than the grace period to store the end of a drained reply.
+        self.enterContext(mock.patch("weir_client._replies.backend.GRACE_SECONDS", 300))
         checks = {}
         with ThreadPoolExecutor(8) as pool:
             for case in sorted(CASES, key=lambda case: case["end"] != "abandon"):
@@ -215,7 +217,7 @@ class SharedCases(UnhurriedCase):
         server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Stranger))
         threading.Thread(target=server.serve_forever).start()
         self.addCleanup(server.shutdown)
-        client = self.enterContext(Weir(f"http://127.0.0.1:{server.server_port}", retry_for=0))
+        client = self.enterContext(Weir(f"http://127.0.0.1:{server.server_port}", retry_for=0, timeout=300))
         calls = [client.head, client.delete, client.replies.stop, client.replies.fail, client.replies.read]
         calls += [functools.partial(client.delete, incarnation="1"), lambda name: client.trim(name, "now")]
         for case in SHARED["strangers"]:

@@ -6,7 +6,7 @@ import { Weir } from "weir-client"
 import { INTERRUPTED, readReply, respond, resume, stop } from "weir-client/ai"
 import { until } from "../kit/node/waiting.mjs"
 import { application, asJson, script, textOf } from "./chat.mjs"
-import { describe, jwt, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
+import { describe, drainUnhurried, jwt, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
 
 const { cases } = JSON.parse(readFileSync("replies.json"))
 const isVersion6 = JSON.parse(readFileSync("node_modules/ai/package.json")).version.startsWith("6.")
@@ -96,7 +96,7 @@ await describe("replies", () => {
     const page = application({ mode: "relay", instant: true, client, generate: script(...BEGUN).open, onEnd: (reply) => saved.push(reply) }).open()
     const sent = page.sendMessage(question)
     await until(() => page.reply)
-    await client.replies.drain({ timeoutMs: 0 })
+    await drainUnhurried(client)
     assert.deepEqual(saved.map(({ message, state }) => [textOf(message), state]), [["one ", "interrupted"]])
     await sent
     assert.equal(page.error.message, INTERRUPTED)

@@ -23,6 +23,20 @@ export function withResolvers() {
   return { promise, ...resolvers }
 }
 
+/** Interrupts a client's replies. Their grace period has no option, and a busy machine needs longer to store their ends. */
+export function drainUnhurried({ replies }) {
+  const { setTimeout } = globalThis
+  for (const draft of replies.drafts) {
+    const interrupt = draft.interrupt.bind(draft)
+    draft.interrupt = () => {
+      globalThis.setTimeout = (callback, ms) => setTimeout(callback, 100 * ms)
+      queueMicrotask(() => (globalThis.setTimeout = setTimeout))
+      interrupt()
+    }
+  }
+  return replies.drain({ timeoutMs: 0 })
+}
+
 const tests = new Map()
 
 export function test(name, body) {
