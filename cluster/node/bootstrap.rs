@@ -10,7 +10,7 @@ use super::data_directory::DataDirectory;
 use super::options::{NodeOptions, OpenError};
 use crate::control::{CommandError, Commands, Identity, Member, MetaGroupState, NodeDescription};
 use crate::limits::LEADER_PAUSE;
-use crate::replicas::StorageKind;
+use crate::replicas::{GROUPS_DIR, StorageKind, replica_dir, store_file};
 
 /// Describes this node for bootstrapping or joining a cluster.
 pub(super) fn describe_node(
@@ -84,6 +84,34 @@ pub(super) fn check_restored_auth(data_dir: &DataDirectory, has_auth: bool) -> R
          start, authentication can be turned off"
             .to_owned(),
     ))
+}
+
+/// Refuses the first start of a restored cluster that lacks a store. There is no log yet that would show the loss, so the group
+/// would start empty.
+pub(super) fn check_restored_stores(data_dir: &DataDirectory, member: &Member) -> Result<(), OpenError> {
+    if member.started || data_dir.identity.restored.is_empty() {
+        return Ok(());
+    }
+    let failed = |error: String| OpenError::Replica(format!("the cluster cannot be bootstrapped: {error}"));
+    let command = Command::decode(&member.bootstrap).map_err(|error| failed(error.to_string()))?;
+    let mut state = MetaState::new();
+    state.execute(command).map_err(|error| failed(error.to_string()))?;
+    let groups_dir = data_dir.dir.join(GROUPS_DIR);
+    for (group, info) in state.groups() {
+        for replica in &info.replicas {
+            let store = store_file(&replica_dir(&groups_dir, group.0, replica.id.0));
+            let cause = match data_dir.disk.metadata(&store) {
+                Ok(file) if file.bytes > 0 => continue,
+                Ok(_) => "the file is empty".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            return Err(OpenError::Replica(format!(
+                "the restored store {} cannot be used: {cause}. Empty the data directory, and restore the backup again",
+                store.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Runs the commands that a restored cluster still needs. Clients are served only afterwards, so nothing that a command

@@ -13,7 +13,9 @@ use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
 
 use super::attempts::Attempts;
-use super::bootstrap::{bootstrap_cluster, check_restored_auth, complete_restored, describe_node, wait_for_state};
+use super::bootstrap::{
+    bootstrap_cluster, check_restored_auth, check_restored_stores, complete_restored, describe_node, wait_for_state,
+};
 use super::data_directory::DataDirectory;
 use super::disk_load::watch_disk_load;
 use super::dispatch::MemberParts;
@@ -230,6 +232,7 @@ impl Opening {
             .ensure_membership(&description, &options.platform.network, &node_state, restore)
             .await?;
         check_restored_auth(&data_dir, node_state.settings.has_auth())?;
+        check_restored_stores(&data_dir, &member)?;
         if !was_member {
             standing.load(member.node.0, data_dir.standing_files(&member));
         }

@@ -139,6 +139,34 @@ fn restored_node_waits_until_the_cluster_in_its_list_has_stopped() {
     assert_holds(&stream(&cluster, 0, "kept"), "data");
 }
 
+/// An incomplete copy of the restored directory might look like this.
+#[test]
+fn restored_node_does_not_start_without_its_store() {
+    let mut cluster = Cluster::start(&["--groups", "2"]);
+    let home = scratch();
+    let backup = home.path().to_str().unwrap();
+    command(&cluster, 0, &["backup", backup]).unwrap();
+    cluster.stop_all();
+    let data_dir = cluster.data_dir(0).to_owned();
+    fs::remove_dir_all(&data_dir).unwrap();
+    command(
+        &cluster,
+        0,
+        &["restore", backup, "--data-dir", data_dir.to_str().unwrap()],
+    )
+    .unwrap();
+    let store = stores(&data_dir).pop().unwrap();
+
+    fs::remove_file(&store).unwrap();
+    assert_eq!(cluster.start_with(0, &[]), Some(12));
+    fs::write(&store, "").unwrap();
+    assert_eq!(cluster.start_with(0, &[]), Some(12));
+    fs::remove_dir_all(store.parent().unwrap()).unwrap();
+    assert_eq!(cluster.start_with(0, &[]), Some(12));
+    let log = fs::read_to_string(cluster.log_path(0)).unwrap();
+    assert!(log.contains(&format!("the restored store {} cannot be used", store.display())));
+}
+
 #[test]
 fn stalled_download_limits_store_growth_and_completes() {
     let cluster = Cluster::start(&[
