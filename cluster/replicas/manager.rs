@@ -94,7 +94,7 @@ pub(crate) enum HostError {
     Replica(#[from] OpenReplicaError),
     #[error("the journal in {path} lacks entries: {source}")]
     LogLost { path: PathBuf, source: OpenReplicaError },
-    #[error("the store in {path} was deleted to make room for a copy, which no other replica can send")]
+    #[error("the store in {path} was deleted to make room for a copy")]
     Discarded { path: PathBuf },
     #[error("group {group} cannot continue after the recovery: {source}")]
     Recovery { group: u64, source: std::io::Error },
@@ -474,9 +474,11 @@ impl ReplicaManager {
             let path = dir.clone();
             Some(HostError::Store { path, source })
         };
+        // A restore and a split set the marker too, but only a replica that others can copy to gives up its store.
+        let may_have_made_room = machine.came_by_snapshot() && group.host.may_go_offline();
         let replica = opened.map_err(|error| match store_damage() {
             Some(damage) => damage,
-            None if error.is_state_lost && machine.came_by_snapshot() => HostError::Discarded { path: dir.clone() },
+            None if error.is_state_lost && may_have_made_room => HostError::Discarded { path: dir.clone() },
             None if is_log_lost(&self.context.journal, key, &*machine) => HostError::LogLost {
                 path: self.options.dir.with_file_name(JOURNAL_DIR),
                 source: error,
