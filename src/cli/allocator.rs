@@ -1,13 +1,12 @@
 //! jemalloc. Under load, the system's allocator and mimalloc are slower by a quarter and an eighth, as one thread frees what
 //! another has allocated. Its background threads also return free memory while the server is idle. They do not work on macOS.
 
-use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt as _;
+use std::env;
 use std::os::unix::process::CommandExt as _;
-use std::process::Command;
-use std::{env, fs, io};
 
 use weir_server::config::{ConfigArgs, memory_limit};
+
+use crate::own_program;
 
 #[cfg(all(feature = "jemalloc", target_os = "linux"))]
 #[global_allocator]
@@ -50,16 +49,6 @@ fn limit_of(args: &ConfigArgs) -> Option<u64> {
     config.allocator_limit()
 }
 
-/// The command that has started this process. If that names the dynamic loader, the loader is the
-/// executable, and only the kernel still has its arguments.
-fn own_command() -> io::Result<Command> {
-    let line = fs::read("/proc/self/cmdline")?;
-    let words = line.strip_suffix(&[0]).unwrap_or(&line).split(|byte| *byte == 0);
-    let mut command = Command::new(env::current_exe()?);
-    command.args(words.skip(1).map(OsStr::from_bytes));
-    Ok(command)
-}
-
 /// With little memory, replaces this process by one whose allocator returns memory sooner. Its options are read only at the
 /// start, and changing them later would take `unsafe`. Must precede reading any input, which may be a pipe.
 pub(crate) fn fit_to_memory_limit(args: &ConfigArgs) {
@@ -67,7 +56,7 @@ pub(crate) fn fit_to_memory_limit(args: &ConfigArgs) {
         return;
     }
     if let Some(options) = limit_of(args).and_then(options)
-        && let Ok(mut command) = own_command()
+        && let Ok(mut command) = own_program::same_command()
     {
         command.env(OPTIONS_VARIABLE, options);
         // After a failure, this process goes on as it is.

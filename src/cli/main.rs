@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `cli` | the command line |
 //! | `allocator`, `malloc_conf.c` | the memory allocator and its options |
+//! | `own_program` | commands that start this program again |
 //! | `arguments` | cleaning up the arguments before they are parsed, and the messages about them |
 //! | `help`, `examples.txt` | help pages, `weir completions` and `weir man` |
 //! | `advice` | completes the commands that an output advises |
@@ -40,6 +41,7 @@ mod confirm;
 mod dev;
 mod format;
 mod help;
+mod own_program;
 mod policy;
 mod progress;
 mod serve;

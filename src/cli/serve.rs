@@ -1,8 +1,7 @@
 //! `weir serve`: a node of a cluster.
 
+use std::io;
 use std::os::unix::process::CommandExt as _;
-use std::process::Command;
-use std::{env, io};
 
 use clap::Args;
 use weir_server::config::{Config, ConfigArgs, Mode};
@@ -10,6 +9,7 @@ use weir_server::run::{self, RunError, Stop};
 use weir_server::signals::Parent;
 
 use crate::client::print_stderr;
+use crate::own_program;
 
 /// The configuration, and whether the node stops with its parent process.
 #[derive(Debug, Args)]
@@ -45,9 +45,9 @@ impl ServeArgs {
 /// whatever has started it notices nothing. Otherwise, and if that fails, returns the error.
 pub(crate) fn restart_if_wanted(stop: Stop) -> RunError {
     if matches!(stop, Stop::Restart)
-        && let Ok(program) = env::current_exe()
+        && let Ok(mut command) = own_program::same_command()
     {
-        let cause = Command::new(program).args(env::args_os().skip(1)).exec();
+        let cause = command.exec();
         print_stderr(format_args!("weir: the process cannot restart itself: {cause}"));
     }
     stop.into_error()

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use reqwest::blocking::RequestBuilder;
 use weir_test_kit::packages;
 use weir_test_kit::paths::{binary, scratch_on_tmpfs, tests_dir};
-use weir_test_kit::process::{Process, command};
+use weir_test_kit::process::{Process, command, program_through_loader};
 use weir_test_kit::program::run;
 use weir_test_kit::requests::http;
 use weir_test_kit::server::{ANY_PORTS, Server, Storage};
@@ -27,10 +27,8 @@ fn greedy_tenants_neither_end_small_node_nor_fail_quiet_tenant() {
 /// A small node replaces its process, to set the allocator's options.
 #[test]
 fn small_node_starts_through_the_dynamic_loader() {
-    let libraries = run(command("ldd").arg(binary()));
-    let loader = libraries.split_whitespace().find(|word| word.contains("/ld-")).unwrap();
-    let mut weir = command(loader);
-    weir.arg(binary()).arg("dev").args(ANY_PORTS);
+    let mut weir = program_through_loader();
+    weir.arg("dev").args(ANY_PORTS);
     weir.args(["--storage", "memory", "--memory-bytes", "256MiB"]);
     let node = Process::start(&mut weir, Stdio::inherit());
     node.urls().unwrap();

@@ -10,6 +10,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::plan::NodePlan;
+use crate::own_program;
 
 /// An event of the node with this number.
 #[derive(Debug)]
@@ -41,7 +42,7 @@ impl Node {
     /// # Errors
     /// When the program cannot be started.
     pub(super) fn start(number: usize, plan: &NodePlan, events: UnboundedSender<Event>) -> io::Result<Self> {
-        let mut child = Command::new(std::env::current_exe()?)
+        let mut child = Command::from(own_program::command()?)
             .args(plan.child_args())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -35,6 +35,16 @@ pub fn program() -> Command {
     command(binary())
 }
 
+/// The `weir` binary, started by naming the dynamic loader.
+pub fn program_through_loader() -> Command {
+    let libraries = command("ldd").arg(binary()).output().unwrap().stdout;
+    let libraries = String::from_utf8(libraries).unwrap();
+    let loader = libraries.split_whitespace().find(|word| word.contains("/ld-")).unwrap();
+    let mut program = command(loader);
+    program.arg(binary());
+    program
+}
+
 /// A program without standard input, proxies and the variables that configure Weir.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     static SIGNALS: Once = Once::new();

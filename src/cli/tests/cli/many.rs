@@ -7,7 +7,7 @@ use weir_test_kit::commands::{Done, Running, cluster, cluster_json, replicas_are
 use weir_test_kit::dev_cluster::{DevPorts, dev_node_pid, dev_nodes};
 use weir_test_kit::ports::ANY;
 use weir_test_kit::printed::Printed;
-use weir_test_kit::process::{Signal, kill};
+use weir_test_kit::process::{Signal, kill, program_through_loader};
 use weir_test_kit::server::Server;
 use weir_test_kit::wait::{LONG, eventually};
 
@@ -32,6 +32,16 @@ fn policy(process: Pid) -> String {
 fn stream(url: &str, args: &[&str]) -> Done {
     let mut command = weir(&["stream", "--url", url]);
     Done::of(command.args(args).output().unwrap())
+}
+
+#[test]
+fn dev_starts_its_nodes_through_the_dynamic_loader() {
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
+    let mut command = program_through_loader();
+    command.args(["dev", "--nodes", "3", "--base-port", &ports.base().to_string()]);
+    command.arg("--data-dir").arg(home.path());
+    let nodes = Running::start(command);
+    assert_eq!(nodes.urls().unwrap().client, ports.client(1));
 }
 
 #[test]
