@@ -1,26 +1,56 @@
 //! A stream with a TTL never expires early, and does expire.
 //!
 //! The TTL is sliding: writes and reads renew it, HEAD does not. A read's renewal may take up to `renew_lag_ms` to count
-//! everywhere, and clocks may be wrong by `clock_error_ms`.
+//! everywhere, and clocks may be wrong by `clock_error_ms`. A TTL stands still while all replicas are down.
+
+use std::ops::Range;
 
 use super::verdict::{Check, Findings};
 use super::view::{Stream, View};
-use crate::history::{Limits, Op, Operation, Outcome};
+use crate::history::{History, Limits, Op, Operation, Outcome, Stage};
 
 const NS_PER_MS: u64 = 1_000_000;
 
 /// Weir counts whole milliseconds. Less than one is cut off a renewal's stamp, and off a follower's reading of its own clock.
 const ROUNDING_NS: u64 = 2 * NS_PER_MS;
 
+/// The faults that end all nodes at once, by the beginning of their names.
+const OUTAGES: [&str; 2] = ["kill-all", "power-all"];
+
 pub(crate) fn check(view: &View<'_>) -> Check {
     let mut findings = Findings::new("ttl");
+    let limits = &view.history.run.limits;
+    let outages = outages(view.history);
     for stream in view.streams.values() {
         if let Some(ttl_ms) = ttl_ms(stream) {
             findings.figure("streams", 1);
-            expiry(stream, ttl_ms * NS_PER_MS, &view.history.run.limits, &mut findings);
+            expiry(stream, ttl_ms * NS_PER_MS, limits, &outages, &mut findings);
         }
     }
     findings.finish()
+}
+
+/// When all nodes were down, in nanoseconds.
+fn outages(history: &History) -> Vec<Range<u64>> {
+    let mut outages = Vec::new();
+    let mut begin_ns = None;
+    for (_, time_ns, fault) in &history.faults {
+        if !OUTAGES.iter().any(|kind| fault.name.starts_with(kind)) {
+            continue;
+        }
+        if fault.stage == Stage::Begin {
+            begin_ns = Some(*time_ns);
+        } else if let Some(begin_ns) = begin_ns.take() {
+            outages.push(begin_ns..*time_ns);
+        }
+    }
+    outages
+}
+
+/// How much of `span` lies within the outages.
+fn downtime_ns(outages: &[Range<u64>], span: Range<u64>) -> u64 {
+    let overlap = |outage: &Range<u64>| outage.end.min(span.end).saturating_sub(outage.start.max(span.start));
+    outages.iter().map(overlap).sum()
 }
 
 /// The stream's TTL, if all its lives have the same one and nobody deletes it.
@@ -75,7 +105,7 @@ fn sign(operation: &Operation) -> Option<Sign> {
     })
 }
 
-fn expiry(stream: &Stream<'_>, ttl_ns: u64, limits: &Limits, findings: &mut Findings) {
+fn expiry(stream: &Stream<'_>, ttl_ns: u64, limits: &Limits, outages: &[Range<u64>], findings: &mut Findings) {
     let clock_ns = limits.clock_error_ms * NS_PER_MS;
     let read_ns = limits.renew_lag_ms * NS_PER_MS;
     let signs: Vec<(&Operation, Sign)> = stream
@@ -90,7 +120,7 @@ fn expiry(stream: &Stream<'_>, ttl_ns: u64, limits: &Limits, findings: &mut Find
             }
             Sign::Seen => {
                 let lag_ns = clock_ns + limits.expiry_lag_ms * NS_PER_MS;
-                late(stream, now, &signs, ttl_ns, lag_ns, findings);
+                late(stream, now, &signs, ttl_ns, lag_ns, outages, findings);
             }
             Sign::Touch { .. } | Sign::MayTouch => {}
         }
@@ -138,6 +168,7 @@ fn late(
     signs: &[(&Operation, Sign)],
     ttl_ns: u64,
     lag_ns: u64,
+    outages: &[Range<u64>],
     findings: &mut Findings,
 ) {
     let touches = signs
@@ -150,8 +181,9 @@ fn late(
     let Some((touched_ns, index)) = touches.max() else {
         return;
     };
+    let down_ns = downtime_ns(outages, touched_ns..seen.invoke_ns);
     // A renewal of unknown outcome may have taken effect at any time.
-    let Some(until_ns) = touched_ns.checked_add(ttl_ns + lag_ns) else {
+    let Some(until_ns) = touched_ns.checked_add(ttl_ns + down_ns + lag_ns) else {
         findings.figure("unknown-uses", 1);
         return;
     };

@@ -2,7 +2,7 @@
 
 use super::build::*;
 use super::{Planted, all_are_found};
-use crate::history::{From, LiveMode, Op};
+use crate::history::{From, LiveMode, Op, Stage};
 
 /// Four acknowledged messages, ten bytes each.
 fn four(b: &mut Build) {
@@ -206,6 +206,20 @@ pub(super) const PLANTED: &[Planted] = &[
     ("it never expires", "ttl", "late", |b| {
         b.op(1_000..1_010, 1, create_ttl("s", 10_000), ok(201, 0));
         b.head("s", 60_000..60_010, 2, 0);
+    }),
+    ("an outage begins the TTL anew", "ttl", "late", |b| {
+        b.run.limits.expiry_lag_ms = 1_000;
+        b.op(1_000..1_010, 1, create_ttl("s", 10_000), ok(201, 0));
+        b.fault(9_000, "power-all-log-lost", Stage::Begin, "n1", None);
+        b.fault(14_000, "power-all-log-lost", Stage::End, "n1", Some(true));
+        b.head("s", 18_000..18_010, 2, 0);
+    }),
+    ("a TTL stands still while one node is down", "ttl", "late", |b| {
+        b.run.limits.expiry_lag_ms = 1_000;
+        b.op(1_000..1_010, 1, create_ttl("s", 3_000), ok(201, 0));
+        b.fault(2_000, "kill-leader", Stage::Begin, "n1", None);
+        b.fault(16_000, "kill-leader", Stage::End, "n1", Some(true));
+        b.head("s", 17_000..17_010, 2, 0);
     }),
     ("HEAD renews the TTL", "ttl", "late", |b| {
         b.run.limits.expiry_lag_ms = 1_000;

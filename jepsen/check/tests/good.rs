@@ -428,6 +428,13 @@ const GOOD: &[Good] = &[
             b.op(21_000..21_010, 1, head("s"), refused(404, "stream-not-found"));
         },
     ),
+    ("a TTL stands still while all nodes are down", &["ttl"], |b| {
+        b.run.limits.expiry_lag_ms = 1_000;
+        b.op(1_000..1_010, 1, create_ttl("s", 3_000), ok(201, 0));
+        b.fault(2_000, "power-all-log-lost", Stage::Begin, "n1", None);
+        b.fault(16_000, "power-all-log-lost", Stage::End, "n1", Some(true));
+        b.head("s", 17_000..17_010, 2, 0);
+    }),
     ("an expiry within the rounding", &["ttl"], |b| {
         b.op(1_000..1_010, 1, create_ttl("s", 10_000), ok(201, 0));
         b.op(10_970..10_999, 2, head("s"), refused(404, "stream-not-found"));
