@@ -1,5 +1,6 @@
 //! The first start: creates the cluster's first state, or waits until the cluster has registered this node.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use tokio::sync::watch as signal;
@@ -59,17 +60,18 @@ pub(super) async fn bootstrap_cluster(
     if member.bootstrap.is_empty() || is_bootstrapped {
         return Ok(());
     }
-    let failed = |error: String| OpenError::Replica(format!("the cluster cannot be bootstrapped: {error}"));
-    let mut command = Command::decode(&member.bootstrap).map_err(|error| failed(error.to_string()))?;
+    let mut command = Command::decode(&member.bootstrap).map_err(bootstrap_error)?;
     // The node may have moved since the command was recorded, and a restored node has only placeholder addresses in it.
     if let Command::Bootstrap { bootstrap, .. } = &mut command
         && let Some(recorded) = bootstrap.nodes.iter_mut().find(|node| node.uuid == own.uuid)
     {
         recorded.clone_from(own);
     }
-    run_with_retries(commands, &command)
-        .await
-        .map_err(|error| failed(error.to_string()))
+    run_with_retries(commands, &command).await.map_err(bootstrap_error)
+}
+
+fn bootstrap_error(cause: impl Display) -> OpenError {
+    OpenError::Replica(format!("the cluster cannot be bootstrapped: {cause}"))
 }
 
 /// Refuses the first start of a restored cluster without its original's authentication. A sole node is exempt from the
@@ -92,10 +94,9 @@ pub(super) fn check_restored_stores(data_dir: &DataDirectory, member: &Member) -
     if member.started || data_dir.identity.restored.is_empty() {
         return Ok(());
     }
-    let failed = |error: String| OpenError::Replica(format!("the cluster cannot be bootstrapped: {error}"));
-    let command = Command::decode(&member.bootstrap).map_err(|error| failed(error.to_string()))?;
+    let command = Command::decode(&member.bootstrap).map_err(bootstrap_error)?;
     let mut state = MetaState::new();
-    state.execute(command).map_err(|error| failed(error.to_string()))?;
+    state.execute(command).map_err(bootstrap_error)?;
     let groups_dir = data_dir.dir.join(GROUPS_DIR);
     for (group, info) in state.groups() {
         for replica in &info.replicas {
