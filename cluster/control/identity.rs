@@ -13,6 +13,7 @@ use weir_proto::control::JoinReply;
 use weir_proto::meta::Auth;
 
 use crate::disk::{JOURNAL_DIR, damage, has_segments, is_damage, read, seal, unseal, write_atomically};
+use crate::replicas::{GROUPS_DIR, store_file};
 
 pub(crate) const IDENTITY_FILE: &str = "identity.json";
 
@@ -117,10 +118,9 @@ impl Identity {
         };
         match Self::read(disk, dir) {
             Ok(identity) => Ok(identity),
-            // With a new identity, the node would register as a new one, and could not open the journal that is here.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && has_segments(disk, &dir.join(JOURNAL_DIR)) => {
-                let missing = "it is missing, although there is a journal: restore it, or empty the data directory and let this \
-                     node join as a new node";
+            Err(error) if error.kind() == io::ErrorKind::NotFound && has_data(disk, dir) => {
+                let missing = "it is missing, although there is a journal or a store: restore it, or empty the data \
+                     directory and let this node join as a new node";
                 Err(failed(damage(missing)))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -141,6 +141,15 @@ impl Identity {
         let bytes = seal(self).map_err(failed)?;
         write_atomically(disk, dir, IDENTITY_FILE, &bytes).map_err(failed)
     }
+}
+
+/// Whether the directory has files that only their own node can use. A new node could not open the journal, and a new cluster
+/// would take some of the stores for its own, and ignore the others.
+fn has_data(disk: &dyn Disk, dir: &Path) -> bool {
+    let groups = dir.join(GROUPS_DIR);
+    let replicas = disk.list(&groups).unwrap_or_default();
+    let has_store = |replica: &String| disk.metadata(&store_file(&groups.join(replica))).is_ok();
+    has_segments(disk, &dir.join(JOURNAL_DIR)) || replicas.iter().any(has_store)
 }
 
 #[cfg(test)]

@@ -141,7 +141,7 @@ fn restored_node_waits_until_the_cluster_in_its_list_has_stopped() {
 
 /// An incomplete copy of the restored directory might look like this.
 #[test]
-fn restored_node_does_not_start_without_its_store() {
+fn restored_node_does_not_start_without_its_identity_or_a_store() {
     let mut cluster = Cluster::start(&["--groups", "2"]);
     let home = scratch();
     let backup = home.path().to_str().unwrap();
@@ -156,6 +156,13 @@ fn restored_node_does_not_start_without_its_store() {
     )
     .unwrap();
     let store = stores(&data_dir).pop().unwrap();
+
+    let identity = data_dir.join("identity.json");
+    let elsewhere = home.path().join("identity.json");
+    fs::rename(&identity, &elsewhere).unwrap();
+    assert_eq!(cluster.start_with(0, &[]), Some(12));
+    assert!(!identity.exists());
+    fs::rename(&elsewhere, &identity).unwrap();
 
     fs::remove_file(&store).unwrap();
     assert_eq!(cluster.start_with(0, &[]), Some(12));
