@@ -255,6 +255,15 @@ await describe("the sender", () => {
     assert.equal(signal.aborted, false)
   })
 
+  test("keep-alives do not wait for requests that hang", async () => {
+    const { client, bulks } = observed((request) => (request.items ? silence() : acceptAll(request)), { retryForMs: NEVER_MS })
+    // No timeout ends a request, so none of them is a repetition.
+    client.connection.timeoutMs = () => NEVER_MS
+    const [writer] = await open(client, 1, { writerTimeoutSeconds: 4 })
+    writer.append(1)
+    await until(() => bulks.flat().filter(({ headers }) => headers["weir-keep-alive"]).length >= 3)
+  })
+
   test("the refusal alone tells a timeout from a stop", async () => {
     for (const abandoned of [true, false]) {
       const name = newName()

@@ -324,6 +324,21 @@ class Sender(UnhurriedCase):
             wait_until(lambda: weir.read(name).messages)
             self.assertFalse(aborted.is_set())
 
+    def test_keep_alives_do_not_wait_for_requests_that_hang(self):
+        with self.connect().writer(name := new_name(), create={"writer_timeout_seconds": 600}) as writer:
+            wait_until(lambda: self.gateway.keep_alives(name) == 1)
+            writer.append(1)
+            writer.flush()
+            self.on_bulk(lambda _: self.hold())
+            writer.append(2)
+            wait_until(lambda: self.gateway.items_of(name)[-1].get("json") == [2])
+            # It makes them due, without a writer timeout that could run out.
+            writer._outbox.producer.overdue_seconds = 0
+            writer._outbox._keep_alive_at = 0
+            wait_until(lambda: self.gateway.keep_alives(name) >= 3)
+            self.gate.set()
+        self.assertEqual(weir.read(name).messages, [1, 2])
+
     def test_refusal_alone_tells_a_timeout_from_a_stop(self):
         def write():
             self.connect().writer(name, create={"writer_timeout_seconds": 300}).append(1)

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 # An idle writer sends so many keep-alives per writer timeout, which leaves time for a failover.
 KEEP_ALIVES_PER_TIMEOUT = 4
+# While it gets no response, it sends so many instead. Behind a proxy, each has another chance to miss a frozen node.
+OVERDUE_KEEP_ALIVES_PER_TIMEOUT = 16
 MIN_TIMEOUT_SECONDS = 1
 
 
@@ -60,6 +62,7 @@ class Producer:
         self.format = format_of(stream.content_type)
         self.has_writer_timeout = stream.writer_timeout_seconds is not None
         self.keep_alive_seconds = silence_seconds(stream) / KEEP_ALIVES_PER_TIMEOUT
+        self.overdue_seconds = max(silence_seconds(stream) / OVERDUE_KEEP_ALIVES_PER_TIMEOUT, MIN_TIMEOUT_SECONDS)
         # It leaves a silent node in time for a short writer timeout.
         self.timeout = max(self.keep_alive_seconds, MIN_TIMEOUT_SECONDS)
         self._stream = stream

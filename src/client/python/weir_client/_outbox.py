@@ -102,6 +102,8 @@ class Outbox:
         # Most of the writer timeout may have passed already.
         self._keep_alive_at = 0 if producer.keep_alive_seconds < math.inf else math.inf
         self._idle_item: Literal["keep-alive", "check"] | None = None
+        # The latest keep-alive that was sent beside the item in flight.
+        self._overdue: Item | None = None
         self._sent_at = 0.0
         self._waiters: dict[asyncio.Future[None], Callable[[], bool]] = {}
         self._watchers: list[Callable[[], object]] = []
@@ -343,6 +345,14 @@ class Outbox:
         self._idle_item = "keep-alive"
         return True
 
+    def take_overdue_keep_alive(self, now: float) -> Item | None:
+        """One that does not wait for the item in flight, if that has had no response for too long."""
+        if not self._is_busy or now < self._keep_alive_at or now < self._sent_at + self.producer.overdue_seconds:
+            return None
+        self._sent_at = now
+        self._overdue = Item(self, "keep-alive", now)
+        return self._overdue
+
     def plan_check(self, idle_since: float) -> bool:
         """Returns whether it has become due."""
         if not self._watchers or self._sent_at > idle_since or self._in_flight or self._idle_item:
@@ -370,7 +380,7 @@ class Outbox:
         return item
 
     def awaits(self, item: Item) -> bool:
-        return item is self._in_flight and not self.has_ended()
+        return (item is self._in_flight or item is self._overdue) and not self.has_ended()
 
     def _cut_batch(self, now: float) -> Item:
         batch: list[bytes] = []
@@ -384,7 +394,9 @@ class Outbox:
         return Item(self, "batch", now, join(self.producer.format, batch), len(batch), closes)
 
     def accept(self, item: Item, headers: Mapping[str, str]) -> None:
-        """Takes the successful response to the item in flight."""
+        """Takes the successful response to an item."""
+        if item.kind != "check":
+            self._keep_alive_at = max(self._keep_alive_at, item.began + self.producer.keep_alive_seconds)
         if item is not self._in_flight:
             return
         try:
@@ -395,8 +407,6 @@ class Outbox:
         except WeirError as error:
             self.fail(error)
             return
-        if item.kind != "check":
-            self._keep_alive_at = item.began + self.producer.keep_alive_seconds
         self._go_on(item)
 
     def _require_open(self, headers: Mapping[str, str]) -> None:
@@ -437,6 +447,7 @@ class Outbox:
     def _go_on(self, item: Item) -> None:
         """Ends the item in flight, whose entries are stored if it has any."""
         self._in_flight = None
+        self._overdue = None
         self._is_busy = False
         for _ in range(item.messages):
             entry = self._queue.popleft()

@@ -115,6 +115,8 @@ class Sender:
                 self._fresh.append(outbox)
             if outbox.plan_keep_alive(due_by=now + TICK_SECONDS):
                 self._urgent.append(outbox)
+            elif overdue := outbox.take_overdue_keep_alive(now):
+                self._urgent.append(overdue)
             elif number % TICKS_PER_CHECK == 0 and outbox.plan_check(idle_since=now - TICK_SECONDS):
                 self._checks.append(outbox)
         self._ticker = self.loop.call_later(TICK_SECONDS, self._tick, number + 1) if self._outboxes else None

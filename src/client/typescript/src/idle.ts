@@ -7,6 +7,8 @@ import { TICK_MS, type OnTick, type Sender } from "./sender.ts"
 
 /** An idle writer sends so many keep-alives per writer timeout, which leaves time for a failover. */
 const KEEP_ALIVES_PER_TIMEOUT = 4
+/** While it gets no response, it sends so many instead. Behind a proxy, each has another chance to miss a frozen node. */
+const OVERDUE_KEEP_ALIVES_PER_TIMEOUT = 16
 const TICKS_PER_CLOSE_CHECK = 2
 const MIN_TIMEOUT_MS = 1000
 
@@ -32,20 +34,22 @@ export class IdleWatch {
   readonly #sender: Sender
   readonly #writer: WatchedWriter
   readonly #keepAliveMs: number
+  readonly #overdueMs: number
   readonly #ticksPerCloseCheck: number
   readonly #keepAlive: Template
   readonly #closeCheck: Template
   #renewedAt = -Infinity
   #checksForClose = false
   #isStopped = false
-  /** Those that have a job. Each has its own, so that a check that is slow or repeated does not delay a keep-alive. */
-  readonly #underWay = new Set<Template>()
+  /** When each got its latest job. Each has its own, so that a check that is slow or repeated does not delay a keep-alive. */
+  readonly #underWay = new Map<Template, number>()
 
   constructor(sender: Sender, name: string, stream: StreamInfo, writer: WatchedWriter) {
     const headers = { "stream-incarnation": stream.incarnation }
     this.#sender = sender
     this.#writer = writer
     this.#keepAliveMs = (silenceSeconds(stream) * 1000) / KEEP_ALIVES_PER_TIMEOUT
+    this.#overdueMs = Math.max((silenceSeconds(stream) * 1000) / OVERDUE_KEEP_ALIVES_PER_TIMEOUT, MIN_TIMEOUT_MS)
     this.#ticksPerCloseCheck = Math.max(TICKS_PER_CLOSE_CHECK, Math.ceil(sender.checkIntervalMs / TICK_MS))
     this.#keepAlive = new Template("POST", name, { ...headers, "weir-keep-alive": true })
     this.#closeCheck = new Template("HEAD", name, headers)
@@ -107,9 +111,15 @@ export class IdleWatch {
     return now + TICK_MS - this.#renewedAt > this.#keepAliveMs
   }
 
+  #awaitsJob(template: Template, now: number): boolean {
+    const addedAt = this.#underWay.get(template)
+    return addedAt !== undefined && (template === this.#closeCheck || now - addedAt < this.#overdueMs)
+  }
+
   #addJob(template: Template): void {
-    if (this.#underWay.has(template) || !this.#isNeeded(template, performance.now())) return
-    this.#underWay.add(template)
+    const addedAt = performance.now()
+    if (this.#awaitsJob(template, addedAt) || !this.#isNeeded(template, addedAt)) return
+    this.#underWay.set(template, addedAt)
     let sentAt = -Infinity
     const job = this.#sender.add({
       timeoutMs: this.timeoutMs,
@@ -117,6 +127,8 @@ export class IdleWatch {
       isBackground: true,
       isCheck: template === this.#closeCheck,
       item: () => {
+        // A job that has been replaced may still succeed, but is not repeated.
+        if (this.#underWay.get(template) !== addedAt) return undefined
         sentAt = performance.now()
         if (this.#isNeeded(template, sentAt)) return { template }
         this.#underWay.delete(template)
