@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from ._runner import background_loop, is_background, run_on
+from ._runner import background_loop, call_for_future, is_background, run_on
 
 T = TypeVar("T")
 
@@ -73,7 +73,7 @@ class Credential:
         loop = asyncio.get_running_loop()
         calls = self._calls.setdefault(loop, asyncio.Semaphore(MAX_CALLS))
         await calls.acquire()
-        call = loop.run_in_executor(None, contextvars.copy_context().run, function)
+        call = loop.run_in_executor(None, contextvars.copy_context().run, call_for_future, function)
         call.add_done_callback(lambda _: calls.release())
         return await asyncio.shield(call)
 

@@ -9,6 +9,7 @@ import sys
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator
 from concurrent.futures import CancelledError
+from functools import partial
 from typing import TypeVar
 
 from ._django import closing_connections
@@ -58,9 +59,17 @@ async def run_on(loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[T
     return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(result_of(work), loop))
 
 
+def call_for_future(function: Callable[[], T]) -> T:
+    """A future cannot hold a `StopIteration`, as from a `next` without a match, and would never be done."""
+    try:
+        return function()
+    except StopIteration as cause:
+        raise RuntimeError("a function has raised StopIteration") from cause
+
+
 async def call_in_thread(callback: Callable[[T], object], argument: T) -> None:
     """The application's function may block, and the loop has keep-alives to send."""
-    result = await asyncio.to_thread(closing_connections, callback, argument)
+    result = await asyncio.to_thread(call_for_future, partial(closing_connections, callback, argument))
     if inspect.isawaitable(result):
         await result
 

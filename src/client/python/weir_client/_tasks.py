@@ -1,6 +1,8 @@
 """Tasks on the application's loop that outlive the call which has started them."""
 
 import asyncio
+import contextlib
+import time
 from collections.abc import Callable, Coroutine, Hashable
 from typing import TypeVar
 
@@ -33,6 +35,20 @@ async def first_of(*waits: Coroutine[object, None, object]) -> None:
         for task in tasks:
             if not task.cancel() and not task.cancelled():
                 task.exception()
+
+
+async def wait_despite_cancellation(task: asyncio.Task[None], seconds: float) -> None:
+    """For a caller that is already cancelled, and will raise that. anyio cancels it again at each turn of the loop."""
+    deadline = time.monotonic() + seconds
+    while not task.done() and time.monotonic() < deadline:
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.wait([task], timeout=deadline - time.monotonic())
+
+
+def is_being_cancelled() -> bool:
+    """Tells a cancellation of the calling task from that of something which it has awaited."""
+    task = asyncio.current_task()
+    return task is not None and task.cancelling() > 0
 
 
 async def share(key: Hashable, work: Callable[[], Coroutine[object, None, None]], owner: object = None) -> None:

@@ -3,12 +3,12 @@
 import asyncio
 from collections.abc import AsyncIterable, Awaitable, Callable
 from functools import partial
-from typing import Unpack, cast
+from typing import Unpack
 
 from .._connection import checked
 from .._django import release_if_in_async_view
 from .._streams import Batch
-from .._tasks import start_task
+from .._tasks import is_being_cancelled, start_task
 from .backend import Backend, OnError
 from .claim import ClaimOptions, fail_unclaimed, reserve
 from .draft import Draft, DraftOptions, Outcome, detached
@@ -153,7 +153,7 @@ async def write(draft: Draft, model: StartModel, errors: list[Exception]) -> End
     try:
         state = await start_task(claim_and_run(), draft.backend)
     except asyncio.CancelledError:
-        if cast(asyncio.Task[object], asyncio.current_task()).cancelling():
+        if is_being_cancelled():
             raise
         # The client has disconnected.
         return "interrupted"

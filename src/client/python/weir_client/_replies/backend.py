@@ -8,7 +8,7 @@ from typing import Protocol, TypeVar
 
 from .._connection import Connection, log
 from .._django import own_thread
-from .._tasks import cancel_tasks, start_task, tasks_of
+from .._tasks import cancel_tasks, is_being_cancelled, start_task, tasks_of
 from .._writers import Writers
 
 T = TypeVar("T")
@@ -84,10 +84,15 @@ async def wait_at_most(seconds: float, waits: list[Coroutine[object, None, objec
 
 
 async def call(callback: Callable[[T], object], argument: T) -> None:
-    result = callback(argument)
-    if inspect.isawaitable(result):
-        with own_thread():
-            await result
+    try:
+        result = callback(argument)
+        if inspect.isawaitable(result):
+            with own_thread():
+                await result
+    except asyncio.CancelledError as cause:
+        if is_being_cancelled():
+            raise
+        raise RuntimeError("a callback has waited for something that was cancelled") from cause
 
 
 async def report(error: Exception, on_error: OnError | None) -> None:

@@ -11,10 +11,10 @@ from .._connection import log
 from .._errors import MISSING, WeirError, closed_error, is_transient
 from .._messages import encode_json, join
 from .._streams import Batch, append
-from .._tasks import start_task
+from .._tasks import start_task, wait_despite_cancellation
 from .._threads import call_soon, running_loop
 from .._writer import AsyncWriter
-from .backend import GRACE_SECONDS, Backend, OnError, call, report, wait_at_most
+from .backend import GRACE_SECONDS, Backend, OnError, call, report
 from .claim import ClaimOptions, EarlyEnd, claim, claim_quickly, withdraw
 from .format import EndState, Format, View, batch_of
 from .model import RunningModel
@@ -215,7 +215,8 @@ class Draft:
         except BaseException:
             self._abort()
             # The loop may end with this task.
-            await wait_at_most(GRACE_SECONDS, [self._call_on_finish(self._model_end or "interrupted", is_stored=False)])
+            if on_finish := self._start_on_finish(self._model_end or "interrupted", is_stored=False):
+                await wait_despite_cancellation(on_finish, GRACE_SECONDS)
             raise
 
     async def _end(self, model: RunningModel | None) -> EndState:
@@ -245,15 +246,19 @@ class Draft:
         return replace(last, messages=json.loads(join("json", self._kept)) + last.messages)
 
     async def _call_on_finish(self, state: EndState, is_stored: bool) -> None:
+        if task := self._start_on_finish(state, is_stored):
+            await asyncio.wait([task])
+
+    def _start_on_finish(self, state: EndState, is_stored: bool) -> asyncio.Task[None] | None:
         """Only the first call counts. The callback has a task of its own, which a cancelled caller leaves running."""
         on_finish = self.options.on_finish
         if not on_finish or self._context is None:
-            return
+            return None
         if not self._on_finish_task:
             outcome = Outcome(batch=self._in_memory(state), state=state, is_stored=is_stored)
             self._on_finish_task = self._context.run(start_task, self._reporting(call(on_finish, outcome)))
             self._on_finish_task.add_done_callback(self._log_if_cancelled)
-        await asyncio.wait([self._on_finish_task])
+        return self._on_finish_task
 
     def _log_if_cancelled(self, task: asyncio.Task[None]) -> None:
         if task.cancelled():
