@@ -153,6 +153,13 @@ await describe("the adapter", () => {
     assert.equal((await until(() => app.ended)).state, "stopped")
   })
 
+  test("a stop takes any success for its confirmation, except a login page", async () => {
+    const stopWith = (response) => new Tab({ fetch: async () => response }).stopReply()
+    await stopWith(Response.json({ ok: true }))
+    await assert.rejects(stopWith(new Response("<!doctype html>", { headers: { "content-type": "text/html" } })), /web page/)
+    await assert.rejects(stopWith(new Response("Log in.", { status: 401 })), /Log in/)
+  })
+
   test("a stop that the backend does not answer neither blocks nor ends the next reply", async () => {
     const app = backend()
     const hung = withResolvers()

@@ -211,6 +211,25 @@ await describe("events", () => {
     await until(async () => !(await weir.head(name)))
   })
 
+  test("a create that comes too late for its claim does not hide the stop of its unstored reply", async () => {
+    const [{ client, cut, mend }, name] = [breakable(), newName()]
+    cut()
+    const page = open(await client.replies.begin(name, model(1, hang), { onUnstored() {} }))
+    await weir.create(name, { writerTimeoutSeconds: 1 })
+    mend()
+    await until(async () => !(await weir.head(name)))
+    await weir.replies.stop(name)
+    await page.done
+    assert.deepEqual(page.data(), [1, { state: "stopped" }])
+  })
+
+  test("a stop fails if a proxy responds to the request for its mark", async () => {
+    for (const status of [200, 403, 409]) {
+      const fetch = async (url, init) => (init.method === "PUT" ? new Response(null, { status }) : weir.fetch(url, init))
+      await assert.rejects(new Weir({ nodes, token, fetch }).replies.stop(newName()), { name: "WeirError" })
+    }
+  })
+
   for (const events of [[], [1]]) {
     test(`a model of ${events.length} events that has ended before its writer timeout is complete, but not stored`, async () => {
       const [{ client, cut, mend }, name, finished] = [breakable({ retryForMs: 600_000 }), newName(), withResolvers()]

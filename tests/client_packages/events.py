@@ -7,10 +7,11 @@ import http.server
 import json
 import re
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import CancelledError, ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
 
+import anyio
 from gateway import Gateway
 from support import NODES, UNHURRIED, UnhurriedCase, new_name, run_program, weir
 from weir_client import AsyncWeir, FinishedReply, Reply, Weir, WeirError
@@ -269,6 +270,54 @@ class Outages(EventCase):
         weir.replies.stop(self.name)
         self.assertEqual(data_of(response), [1, {"state": "stopped"}])
         wait_until(lambda: not weir.head(self.name), "the withdrawal")
+
+    def test_create_that_comes_too_late_for_its_claim_does_not_hide_the_stop_of_its_unstored_reply(self):
+        gateway, gate = self.enterContext(Gateway(NODES[0], drop)), threading.Event()
+        self.addCleanup(gate.set)
+        client = self.enterContext(Weir(gateway.url, **UNHURRIED | {"retry_for": 0}))
+        response = self.begin(client, 1, gate.wait, on_unstored=id)
+        received = self.read_until(response, b"data: 1")
+        weir.create(self.name, writer_timeout_seconds=1)
+        gateway.rule = lambda _: None
+        wait_until(lambda: not weir.head(self.name), "the removal of the abandoned stream")
+        weir.replies.stop(self.name)
+        self.assertEqual(data_in(received + b"".join(response.body)), [1, {"state": "stopped"}])
+
+    def test_stop_fails_if_a_proxy_responds_to_the_request_for_its_mark(self):
+        gateway = self.enterContext(Gateway(NODES[0]))
+        client = self.enterContext(Weir(gateway.url, **UNHURRIED))
+        for status in [200, 403, 409]:
+            gateway.rule = lambda exchange, status=status: exchange.command == "PUT" and exchange.respond(status)
+            self.assertRaises(WeirError, client.replies.stop, self.name)
+
+    def test_write_that_anyio_cancels_returns_after_its_reply_is_saved(self):
+        async def save(reply):
+            await asyncio.sleep(0)
+            self.ended.append(reply.events)
+
+        async def check():
+            async def generate():
+                yield 1
+                scope.cancel()
+                await asyncio.Event().wait()
+
+            async with AsyncWeir(NODES, **UNHURRIED) as client:
+                with anyio.CancelScope() as scope:
+                    await client.replies.write(reserved(self.name), generate, on_finish=save)
+                self.assertEqual((scope.cancelled_caught, self.ended), (True, [[1]]))
+
+        asyncio.run(check())
+
+    def test_write_fails_whatever_its_callback_or_its_token_raises(self):
+        def fail(*_):
+            raise error
+
+        for error in [StopIteration(), asyncio.CancelledError(), CancelledError()]:
+            with self.subTest(repr(error)), self.assertRaises(RuntimeError):
+                weir.replies.write(reserved(new_name()), list, on_finish=fail)
+        error = StopIteration()
+        with Weir(NODES, **UNHURRIED | {"token": fail}) as client, self.assertRaises(RuntimeError):
+            client.replies.write(reserved(new_name()), list)
 
     def test_model_that_has_ended_before_its_writer_timeout_is_saved_as_complete(self):
         def lose_appends():

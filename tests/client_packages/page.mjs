@@ -161,6 +161,33 @@ await describe("page", () => {
     }
   })
 
+  test("a stop that is lost on a silent connection is sent again", async () => {
+    const backend = await startBackend()
+    const page = show(ask, backend)
+    backend.say(1)
+    await page.has(1)
+    let stops = 0
+    backend.intercept = ({ method }) => method === "DELETE" && stops++ === 0
+    await page.reply.stop()
+    assert.equal(await page.reply.ended, "stopped")
+  })
+
+  test("sendResponse disconnects a page that does not read, once its reply gives up", async () => {
+    let output, onClose
+    const body = new ReadableStream({ start: (controller) => (output = controller).enqueue(new Uint8Array(1)) })
+    const res = {
+      writeHead() {},
+      write: () => void output.error(new Error("the page has stopped reading")),
+      on: (event, listener) => event === "close" && (onClose = listener),
+      destroy() {
+        res.destroyed = true
+        onClose()
+      },
+    }
+    await sendResponse(new Response(body), res)
+    assert.ok(res.destroyed)
+  })
+
   test("no reply is no error, but a callback's is, and so are wrong arguments", async () => {
     const backend = Object.assign(await startBackend(), { intercept: respond(204) })
     assert.equal(await show(follow, backend).reply.ended, "closed")

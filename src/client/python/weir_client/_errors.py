@@ -121,7 +121,8 @@ def type_of_status(response: httpx.Response) -> str:
     type = TYPE_OF_STATUS.get(response.status_code, "unknown")
     # A proxy that has lost its route says nothing about the stream, and nor does another API's problem.
     may_be_of_weir = is_problem(response.headers) and not response.content
-    return "unknown" if type in MISSING and not may_be_of_weir else type
+    is_about_stream = type in MISSING or type == "incarnation-mismatch"
+    return "unknown" if is_about_stream and not may_be_of_weir else type
 
 
 def parse_problem(response: httpx.Response) -> tuple[str | None, str]:

@@ -105,7 +105,8 @@ function typeOfStatus({ status, headers }: ResponseHead, { detail }: Problem): s
   const type = TYPE_OF_STATUS[status] ?? "unknown"
   // A proxy that has lost its route says nothing about the stream, and nor does another API's problem.
   const mayBeOfWeir = isProblem(headers) && !detail
-  return MISSING.includes(type) && !mayBeOfWeir ? "unknown" : type
+  const isAboutStream = MISSING.includes(type) || type === "incarnation-mismatch"
+  return isAboutStream && !mayBeOfWeir ? "unknown" : type
 }
 
 export function errorOf(response: ResponseHead, problem: Problem, what: string, isOutcomeUnknown: boolean): WeirError {

@@ -26,6 +26,8 @@ export async function sendResponse(response: Response | PromiseLike<Response>, r
   if (res.destroyed) return leave()
   res.on("close", leave)
   res.on("drain", () => wake())
+  // A reply gives up on a page that has stopped reading, and the loop below does not read while it waits for that page.
+  reader?.closed.catch(() => res.destroy())
   try {
     res.writeHead(status, Object.fromEntries(headers))
   } catch (error) {

@@ -24,6 +24,12 @@ export function isEventStream({ headers }: Response): boolean {
   return Boolean(headers.get("content-type")?.startsWith("text/event-stream"))
 }
 
+/** A login page, or the fallback page of an unknown route, has the status 200 too. Frameworks also give this type to plain text. */
+export async function isWebPage(response: Response): Promise<boolean> {
+  if (!response.headers.get("content-type")?.startsWith("text/html")) return false
+  return /^\s*</.test(await unlessSilent(response.text(), SILENCE_MS))
+}
+
 /** The same body of a backend's response, which fails as a lost connection does once it is silent. */
 export function failingOnSilence(body: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {
   const reader = body.getReader()

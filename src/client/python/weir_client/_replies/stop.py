@@ -5,8 +5,8 @@ import contextlib
 import math
 
 from .._connection import Connection
-from .._errors import MISSING, WeirError, is_transient
-from .._streams import append, head, incarnation_of, put
+from .._errors import MISSING, WeirError, is_problem, is_transient
+from .._streams import CreateOptions, append, delete, head, incarnation_of, put, require_acknowledgement
 from .backend import Backend
 from .stored import STOP_MARK_TYPE
 
@@ -34,7 +34,10 @@ async def until_marked(connection: Connection, name: str) -> None:
         await asyncio.sleep(MARK_POLL_SECONDS)
         with contextlib.suppress(WeirError):
             stream = await head(connection, name)
-            if stream and stream.closed and not stream.abandoned:
+            if stream and stream.abandoned:
+                # A create has come too late for its claim. Its stream is in the way of a mark.
+                await delete(connection, name, {"incarnation": stream.incarnation, "expected_offset": "-1"})
+            elif stream and stream.closed:
                 return
 
 
@@ -42,9 +45,10 @@ async def leave_stop_mark(connection: Connection, name: str) -> None:
     """Takes the place of a missing stream. The mark outlasts the retries of the reply's create."""
     ttl_seconds = math.ceil(min(MIN_MARK_SECONDS + connection.retry_for, MAX_MARK_SECONDS))
     try:
-        await put(connection, name, {"content_type": STOP_MARK_TYPE, "closed": True, "ttl_seconds": ttl_seconds})
+        mark = CreateOptions(content_type=STOP_MARK_TYPE, closed=True, ttl_seconds=ttl_seconds)
+        require_acknowledgement(await put(connection, name, mark))
     except WeirError as error:
-        if is_transient(error):
+        if is_transient(error) or not is_problem(error.headers):
             raise
         # The reply's create came first, or the token or a quota allows no mark.
         await close_if_exists(connection, name)

@@ -1,7 +1,7 @@
 // The page's three requests to its backend. The SDK makes them, so that its options keep their meaning.
 import { DefaultChatTransport, HttpChatTransport } from "ai"
 import type { ChatTransport, HttpChatTransportInitOptions, UIMessage, UIMessageChunk } from "ai"
-import { failingOnSilence, isEventStream } from "../reading.ts"
+import { failingOnSilence, isEventStream, isWebPage } from "../reading.ts"
 import type { Ticket } from "./reply.ts"
 
 export type Send<Message extends UIMessage> = Parameters<ChatTransport<Message>["sendMessages"]>[0]
@@ -36,7 +36,8 @@ export class Backend<Message extends UIMessage> {
       return response
     }
     this.#transport = new RawTransport({ ...options, fetch: request })
-    this.#stopper = new RawTransport({ ...options, fetch: (url, init) => request(url, { ...init, method: "DELETE" }) })
+    const stop: typeof fetch = async (url, init) => confirmation(await request(url, { ...init, method: "DELETE" }))
+    this.#stopper = new RawTransport({ ...options, fetch: stop })
   }
 
   async send(options: Send<Message>): Promise<Source> {
@@ -49,8 +50,7 @@ export class Backend<Message extends UIMessage> {
   }
 
   async stop(options: Reconnect): Promise<void> {
-    const body = await this.#stopper.reconnectToStream(options)
-    await body?.cancel()
+    await this.#stopper.reconnectToStream(options)
   }
 
   async #sourceOf(body: ReadableStream): Promise<Source> {
@@ -59,6 +59,14 @@ export class Backend<Message extends UIMessage> {
     if (typeof ticket?.name !== "string") throw new Error("the backend must return the response of respond() or resume()")
     return { ticket }
   }
+}
+
+/** A route may confirm a stop with any success, but a web page comes from another route. The SDK reports a refusal. */
+async function confirmation(response: Response): Promise<Response> {
+  if (!response.ok) return response
+  if (await isWebPage(response)) throw new Error("the stop has got a web page, such as a login, instead of the response of stop()")
+  response.body?.cancel().catch(() => {})
+  return new Response(null, { status: 204 })
 }
 
 /** Frees the connection of a response that nobody will read. */

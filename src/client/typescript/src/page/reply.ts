@@ -1,13 +1,15 @@
 // Follows one reply over any number of connections.
 import type { EventSourceMessage } from "eventsource-parser"
-import { eventsOf, failingOnSilence, isEventStream, pauseBeforeRetry, SILENCE_MS, unlessSilent } from "../reading.ts"
+import { eventsOf, failingOnSilence, isEventStream, isWebPage, pauseBeforeRetry, SILENCE_MS, unlessSilent } from "../reading.ts"
 import { END, parseEventId, UNSTORED, type EventId } from "../replies/event-id.ts"
 import type { EndState } from "../replies/format.ts"
 import { isWorthRepeating, retryAfterMs } from "../repeat.ts"
 import { abortable, onAbort } from "../time.ts"
 
-/** A backend may work for a while before it begins a reply, or wait for Weir to stop one. */
+/** A backend may work for a while before it begins a reply. */
 const REQUEST_MS = 65_000
+/** The first may be lost on a dead connection, while the model runs on. The later ones leave the backend time to wait for Weir. */
+const STOP_ATTEMPTS_MS = [3000, 6000, 12_000, 44_000]
 const LEAVE_UNSTORED_MS = 1000
 const MIN_PAUSE_MS = 250
 const MAX_PAUSE_MS = 5000
@@ -83,7 +85,19 @@ export class FollowedReply<Event> implements PageReply {
   readonly stop = async (): Promise<void> => {
     // While Weir is down, the request stops an unstored reply only if it reaches that reply's backend. Leaving it does too.
     if (this.#last?.incarnation === UNSTORED) setTimeout(this.#leaveAsStopped, LEAVE_UNSTORED_MS)
-    const request = await this.#request("DELETE", AbortSignal.timeout(REQUEST_MS))
+    for (const timeoutMs of STOP_ATTEMPTS_MS) {
+      const signal = AbortSignal.timeout(timeoutMs)
+      try {
+        return await this.#sendStop(signal)
+      } catch (error) {
+        if (!signal.aborted) throw error
+      }
+    }
+    throw new TypeError("network error: the backend has not responded to the stop")
+  }
+
+  async #sendStop(signal: AbortSignal): Promise<void> {
+    const request = await this.#request("DELETE", signal)
     const response = await fetch(request)
     // A login route may respond with any other success.
     if (response.status !== 204) throw await refusal(request, response)
@@ -209,12 +223,6 @@ export class FollowedReply<Event> implements PageReply {
     this.state = state
     this.#options.onState?.(state)
   }
-}
-
-/** A login page, or the fallback page of an unknown route, has the status 200 too. Frameworks also give this type to plain text. */
-async function isWebPage(response: Response): Promise<boolean> {
-  if (!response.headers.get("content-type")?.startsWith("text/html")) return false
-  return /^\s*</.test(await unlessSilent(response.text(), SILENCE_MS))
 }
 
 async function refusal({ method, url }: Request, response: Response): Promise<ReplyError> {

@@ -1,5 +1,5 @@
 // Stops a reply, even one whose stream does not exist yet.
-import { hasType, isMissing, isTransient, WeirError } from "../errors.ts"
+import { hasType, isMissing, isProblem, isTransient, WeirError } from "../errors.ts"
 import { sleep } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import { incarnationOf } from "../write.ts"
@@ -24,6 +24,8 @@ export async function untilMarked(weir: Weir, name: string, signal: AbortSignal)
     await sleep(MARK_POLL_MS, signal)
     const stream = await weir.head(name, { signal }).catch(() => undefined)
     if (stream?.closed && !stream.abandoned) return
+    // A create has come too late for its claim. Its stream is in the way of a mark.
+    if (stream?.abandoned) await weir.delete(name, { incarnation: stream.incarnation, expectedOffset: "-1", signal }).catch(() => {})
   }
 }
 
@@ -33,7 +35,7 @@ async function leaveStopMark(weir: Weir, name: string, signal?: AbortSignal): Pr
   try {
     await weir.create(name, { contentType: STOP_MARK_TYPE, closed: true, ttlSeconds, signal })
   } catch (error) {
-    if (!(error instanceof WeirError) || isTransient(error)) throw error
+    if (!(error instanceof WeirError) || isTransient(error) || !isProblem(error.headers)) throw error
     // The reply's create came first, or the token or a quota allows no mark.
     await closeIfExists(weir, name, signal)
   }
