@@ -1,7 +1,9 @@
 // The recipes for web frameworks, each started by the manual's command, and used through the page client or AG-UI's own.
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
+import { once } from "node:events"
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs"
+import { request } from "node:http"
 import { createRequire } from "node:module"
 import { join } from "node:path"
 import { DatabaseSync } from "node:sqlite"
@@ -17,7 +19,7 @@ const { ask, follow } = await import(join(home, "node_modules/weir-client/dist/p
 const { runToEnd } = await import(join(recipes, "ag-ui-page.js"))
 const { HttpAgent } = createRequire(join(args["ag-ui"], "package.json"))("@ag-ui/client")
 
-const [PORT, NEXT_PORT, REDIS_PORT] = [basePort + 10, basePort + 11, basePort + 12]
+const [PORT, NEXT_PORT, REDIS_PORT, FULL_REDIS_PORT] = [basePort + 10, basePort + 11, basePort + 12, basePort + 13]
 const variables = { NODE_URLS: `http://127.0.0.1:${basePort}`, REDIS_URL: `redis://127.0.0.1:${REDIS_PORT}`, C_FORCE_ROOT: "1" }
 const words = (count) => Array.from({ length: count }, (_, index) => index).join(" ")
 const SERVING = /Running on|Booting worker|Uvicorn running|Starting development server|Waiting for jobs|ready\./
@@ -84,6 +86,9 @@ for (const { title, web, worker } of RECIPES) {
     await first.grows()
     proxy.cut()
     assert.deepEqual([await first.reply.ended, first.text], ["complete", `${words(20)} `])
+    // A browser repeats a question by itself if a connection that it reuses is reset.
+    const repeated = show(ask, urlOf(whole), words(20))
+    assert.deepEqual([await repeated.reply.ended, repeated.text], ["complete", `${words(20)} `])
     await isSaved(whole, "complete")
     const { headers } = await fetch(urlOf(whole))
     assert.deepEqual(["content-type", "x-accel-buffering"].map((name) => headers.get(name)), ["text/event-stream", "no"])
@@ -124,6 +129,34 @@ test("Gunicorn stops listening at once, and drains although a page keeps reading
   await old.ended
   page.reply.close()
   assert.equal(savedByDjango(id).length, 1)
+})
+
+test("Fastify finishes a request that is under way at a deploy", async (context) => {
+  const backend = await startProgram(fastify, PORT)
+  context.after(() => backend.kill())
+  const headers = { "content-type": "application/json", expect: "100-continue" }
+  const question = request(`http://127.0.0.1:${PORT}/replies/${randomUUID()}`, { method: "POST", headers })
+  await once(question, "continue")
+  backend.signal("SIGTERM", { withChildren: false })
+  await until(() => fetch(`http://127.0.0.1:${PORT}/`).then(() => false, () => true))
+  const [response] = await once(question.end(`{"question":"a"}`), "response")
+  assert.equal(response.resume().statusCode, 202)
+  await backend.ended
+})
+
+test("a question that cannot be queued fails its reply", async (context) => {
+  // This Redis refuses every write.
+  const redis = start(`exec redis-server --bind 127.0.0.1 --port ${FULL_REDIS_PORT} --save '' --min-replicas-to-write 1`)
+  context.after(() => redis.kill())
+  await redis.prints(/Ready to accept/)
+  for (const web of [fastify, queued]) {
+    const backend = await startProgram(web, PORT, { REDIS_URL: `redis://127.0.0.1:${FULL_REDIS_PORT}` })
+    context.after(() => backend.kill())
+    const url = `http://127.0.0.1:${PORT}/replies/${randomUUID()}`
+    await assert.rejects(show(ask, url, "a").reply.ended, { status: 500 })
+    assert.equal(await show(follow, url).reply.ended, "failed")
+    await backend.kill()
+  }
 })
 
 test("a repeated job saves what the first attempt has stored", async (context) => {

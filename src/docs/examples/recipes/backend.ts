@@ -1,7 +1,7 @@
 // What the TypeScript recipes share: a client, and stand-ins for your model, your database and your static files.
 import { readFileSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
-import { Weir, type Reply } from "weir-client"
+import { Weir, WeirError, type Reply } from "weir-client"
 
 export const weir = new Weir({ nodes: (process.env.NODE_URLS ?? "http://127.0.0.1:4437").split(","), token: process.env.WEIR_TOKEN })
 export const port = Number(process.env.PORT ?? 3000)
@@ -12,6 +12,11 @@ export const pageScript = readFileSync(new URL(import.meta.resolve("weir-client/
 export function replyName(id: string): string {
   if (!/^[0-9a-f-]{36}$/.test(id)) throw Object.assign(new Error("There is no such reply."), { status: 404 })
   return `replies/${id}`
+}
+
+/** Whether the reply has begun already, as when a browser repeats a question, or a queue a job. */
+export function isTaken(error: unknown): boolean {
+  return error instanceof WeirError && error.type === "stream-exists"
 }
 
 /** Repeats the question, word by word. */

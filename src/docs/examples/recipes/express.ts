@@ -3,7 +3,7 @@ import { once } from "node:events"
 import { setTimeout as sleep } from "node:timers/promises"
 import express from "express"
 import { sendResponse } from "weir-client"
-import { page, pageScript, port, replyName, runModel, save, weir } from "./backend.ts"
+import { isTaken, page, pageScript, port, replyName, runModel, save, weir } from "./backend.ts"
 
 const app = express()
 app.get("/", (_, res) => res.type("html").send(page))
@@ -12,8 +12,13 @@ app.get("/weir-page.js", (_, res) => res.type("js").send(pageScript))
 app.post("/replies/:id", express.json(), async (req, res) => {
   const name = replyName(req.params.id)
   const { question } = req.body
-  const response = await weir.replies.begin(name, (signal) => runModel(question, signal), { onFinish: (reply) => save(name, reply) })
-  await sendResponse(response, res)
+  try {
+    const response = await weir.replies.begin(name, (signal) => runModel(question, signal), { onFinish: (reply) => save(name, reply) })
+    await sendResponse(response, res)
+  } catch (error) {
+    if (!isTaken(error)) throw error
+    res.sendStatus(202)
+  }
 })
 
 app.get("/replies/:id", async (req, res) => {

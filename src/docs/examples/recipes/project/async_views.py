@@ -10,7 +10,7 @@ from django.conf import settings
 from django.http import HttpRequest, HttpResponse, HttpResponseBase, StreamingHttpResponse
 from django.urls import path
 from django.views import View
-from weir_client import AsyncWeir, FinishedReply
+from weir_client import AsyncWeir, FinishedReply, WeirError
 
 from .models import Answer
 from .pages import PAGES
@@ -32,7 +32,12 @@ async def save(name: str, reply: FinishedReply) -> None:
 class ReplyView(View):
     async def post(self, request: HttpRequest, reply: UUID) -> HttpResponseBase:
         name, question = f"replies/{reply}", json.loads(request.body)["question"]
-        response = await weir.replies.begin(name, lambda: run_model(question), on_finish=partial(save, name))
+        try:
+            response = await weir.replies.begin(name, lambda: run_model(question), on_finish=partial(save, name))
+        except WeirError as error:
+            if error.type == "stream-exists":
+                return HttpResponse(status=202)
+            raise
         return StreamingHttpResponse(response.body, status=response.status, headers=response.headers)
 
     async def get(self, request: HttpRequest, reply: UUID) -> HttpResponseBase:

@@ -5,6 +5,7 @@ from uuid import UUID
 
 from django.http import HttpRequest, HttpResponse, HttpResponseBase
 from django.urls import path
+from weir_client import WeirError
 
 from .blocking_views import ReplyView, weir
 from .pages import PAGES
@@ -14,8 +15,15 @@ from .tasks import answer
 class QueuedReplyView(ReplyView):
     def post(self, request: HttpRequest, reply: UUID) -> HttpResponseBase:
         name, question = f"replies/{reply}", json.loads(request.body)["question"]
-        weir.replies.reserve(name)
-        answer.delay(name, question)
+        try:
+            weir.replies.reserve(name)
+            answer.delay(name, question)
+        except WeirError as error:
+            if error.type != "stream-exists":
+                raise
+        except Exception:
+            weir.replies.fail(name)
+            raise
         return HttpResponse(status=202)
 
 
