@@ -316,8 +316,9 @@ class Outages(EventCase):
             with self.subTest(repr(error)), self.assertRaises(RuntimeError):
                 weir.replies.write(reserved(new_name()), list, on_finish=fail)
         error = StopIteration()
-        with Weir(NODES, **UNHURRIED | {"token": fail}) as client, self.assertRaises(RuntimeError):
+        with Weir(NODES, token=fail, timeout=300, retry_for=0) as client, self.assertRaises(WeirError) as raised:
             client.replies.write(reserved(new_name()), list)
+        self.assertIsInstance(raised.exception.__cause__, RuntimeError)
 
     def test_model_that_has_ended_before_its_writer_timeout_is_saved_as_complete(self):
         def lose_appends():
