@@ -11,6 +11,7 @@ from unittest import mock
 from gateway import NDJSON, Gateway, problem
 from support import NODES, TEXT, UNHURRIED, UnhurriedCase, new_name, timing_out, weir
 from weir_client import AsyncWeir, Weir, WeirError
+from weir_client._connection import Progress
 from weir_client._rounds import Round, Rounds
 from weir_kit import wait_until
 
@@ -324,7 +325,7 @@ class Sender(UnhurriedCase):
             wait_until(lambda: weir.read(name).messages)
             self.assertFalse(aborted.is_set())
 
-    def test_keep_alives_do_not_wait_for_requests_that_hang(self):
+    def test_keep_alives_overtake_a_batch_that_has_timed_out_but_not_one_that_is_slow(self):
         with self.connect().writer(name := new_name(), create={"writer_timeout_seconds": 600}) as writer:
             wait_until(lambda: self.gateway.keep_alives(name) == 1)
             writer.append(1)
@@ -335,6 +336,8 @@ class Sender(UnhurriedCase):
             # It makes them due, without a writer timeout that could run out.
             writer._outbox.producer.overdue_seconds = 0
             writer._outbox._keep_alive_at = 0
+            self.assertIsNone(writer._outbox.take_overdue_keep_alive(time.monotonic()))
+            writer._outbox._in_flight.progress = Progress(None, timeouts=1)
             wait_until(lambda: self.gateway.keep_alives(name) >= 3)
             self.gate.set()
         self.assertEqual(weir.read(name).messages, [1, 2])

@@ -39,6 +39,10 @@ class Item:
     fruitless_requests: int = 0
 
     @property
+    def has_timed_out(self) -> bool:
+        return self.progress is not None and self.progress.timeouts > 0
+
+    @property
     def method(self) -> str:
         return "HEAD" if self.kind == "check" else "POST"
 

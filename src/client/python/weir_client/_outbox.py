@@ -346,8 +346,10 @@ class Outbox:
         return True
 
     def take_overdue_keep_alive(self, now: float) -> Item | None:
-        """One that does not wait for the item in flight, if that has had no response for too long."""
-        if not self._is_busy or now < self._keep_alive_at or now < self._sent_at + self.producer.overdue_seconds:
+        """One that does not wait for the item in flight. If Weir only delays or refuses that, it would add to the load."""
+        if not (self._is_busy and self._in_flight and self._in_flight.has_timed_out):
+            return None
+        if now < max(self._keep_alive_at, self._sent_at + self.producer.overdue_seconds):
             return None
         self._sent_at = now
         self._overdue = Item(self, "keep-alive", now)
