@@ -312,7 +312,7 @@ class Outages(EventCase):
         def fail(*_):
             raise error
 
-        for error in [StopIteration(), asyncio.CancelledError(), CancelledError()]:
+        for error in [StopIteration(), asyncio.CancelledError(), CancelledError(), SystemExit()]:
             with self.subTest(repr(error)), self.assertRaises(RuntimeError):
                 weir.replies.write(reserved(new_name()), list, on_finish=fail)
         error = StopIteration()

@@ -151,8 +151,15 @@ def in_threads(options: Any, wait: Callable[[], object] = lambda: None) -> Any:
     """The callbacks for a reply's end run when `wait` has returned."""
 
     def call(name: str, argument: object) -> object:
-        if name in ("on_end", "on_finish"):
-            wait()
-        return options[name](argument)
+        if name not in ("on_end", "on_finish"):
+            return options[name](argument)
+        wait()
+        try:
+            return options[name](argument)
+        except Exception:
+            raise
+        except BaseException as cause:
+            # No caller is there to get a SystemExit, so the reply would pass for saved.
+            raise RuntimeError(f"{name} has raised {cause!r}") from cause
 
     return options | {name: partial(call_in_thread, partial(call, name)) for name in CALLBACKS if options.get(name)}
