@@ -86,17 +86,18 @@ for (const { title, web, worker } of RECIPES) {
     await first.grows()
     proxy.cut()
     assert.deepEqual([await first.reply.ended, first.text], ["complete", `${words(20)} `])
-    // A browser repeats a question by itself if a connection that it reuses is reset.
-    const repeated = show(ask, urlOf(whole), words(20))
-    assert.deepEqual([await repeated.reply.ended, repeated.text], ["complete", `${words(20)} `])
+    await assert.rejects(show(ask, urlOf(whole), "another question").reply.ended, { name: "ReplyError" })
     await isSaved(whole, "complete")
     const { headers } = await fetch(urlOf(whole))
     assert.deepEqual(["content-type", "x-accel-buffering"].map((name) => headers.get(name)), ["text/event-stream", "no"])
 
     const second = show(ask, urlOf(stopped), words(1000))
     await second.grows()
+    // A browser repeats a question by itself if a connection that it reuses is reset.
+    const repeated = show(ask, urlOf(stopped), words(1000))
+    await repeated.grows()
     await second.reply.stop()
-    assert.equal(await second.reply.ended, "stopped")
+    assert.deepEqual([await second.reply.ended, await repeated.reply.ended], ["stopped", "stopped"])
     await isSaved(stopped, "stopped")
     if (worker) assert.equal(await show(ask, urlOf(refused), " ").reply.ended, "failed")
 

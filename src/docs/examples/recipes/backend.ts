@@ -14,9 +14,9 @@ export function replyName(id: string): string {
   return `replies/${id}`
 }
 
-/** Whether the reply has begun already, as when a browser repeats a question, or a queue a job. */
-export function isTaken(error: unknown): boolean {
-  return error instanceof WeirError && error.type === "stream-exists"
+/** The reply that has the name already, if that is the cause of the error. A browser may repeat a question, and a queue a job. */
+export async function earlierReply(name: string, error: unknown): Promise<Reply | undefined> {
+  return error instanceof WeirError && error.type === "stream-exists" ? weir.replies.read(name) : undefined
 }
 
 /** Repeats the question, word by word. */

@@ -1,6 +1,6 @@
 // A worker of BullMQ, which writes the replies that fastify.ts has reserved.
 import { UnrecoverableError, Worker, type Job } from "bullmq"
-import { isTaken, runModel, save, weir } from "./backend.ts"
+import { earlierReply, runModel, save, weir } from "./backend.ts"
 
 /** Stands for whatever a job does before its model runs. */
 function prepare(question: string): string {
@@ -14,7 +14,7 @@ async function answer({ data: { name, question } }: Job<{ name: string; question
     await weir.replies.write(name, (signal) => runModel(prompt, signal), { onFinish: (reply) => save(name, reply) })
   } catch (error) {
     // An earlier attempt has written the reply, but may have died or failed before it was saved.
-    const earlier = isTaken(error) && (await weir.replies.read(name))
+    const earlier = await earlierReply(name, error)
     if (!earlier || earlier.state === "streaming") throw error
     await save(name, earlier)
   }

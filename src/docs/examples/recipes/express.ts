@@ -3,7 +3,7 @@ import { once } from "node:events"
 import { setTimeout as sleep } from "node:timers/promises"
 import express from "express"
 import { sendResponse } from "weir-client"
-import { isTaken, page, pageScript, port, replyName, runModel, save, weir } from "./backend.ts"
+import { earlierReply, page, pageScript, port, replyName, runModel, save, weir } from "./backend.ts"
 
 const app = express()
 app.get("/", (_, res) => res.type("html").send(page))
@@ -16,7 +16,8 @@ app.post("/replies/:id", express.json(), async (req, res) => {
     const response = await weir.replies.begin(name, (signal) => runModel(question, signal), { onFinish: (reply) => save(name, reply) })
     await sendResponse(response, res)
   } catch (error) {
-    if (!isTaken(error)) throw error
+    const earlier = await earlierReply(name, error)
+    if (earlier?.state !== "streaming") throw error
     res.sendStatus(202)
   }
 })

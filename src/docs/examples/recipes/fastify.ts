@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { Queue } from "bullmq"
 import Fastify from "fastify"
-import { isTaken, page, pageScript, port, replyName, weir } from "./backend.ts"
+import { earlierReply, page, pageScript, port, replyName, weir } from "./backend.ts"
 
 interface Route {
   Params: { id: string }
@@ -30,7 +30,8 @@ app.post<Route & { Body: { question: string } }>("/replies/:id", async (request,
     await weir.replies.reserve(name)
     await enqueue(name, request.body.question)
   } catch (error) {
-    if (!isTaken(error)) throw error
+    const earlier = await earlierReply(name, error)
+    if (earlier?.state !== "streaming") throw error
   }
   return reply.code(202).send()
 })

@@ -35,7 +35,8 @@ class ReplyView(View):
         try:
             response = await weir.replies.begin(name, lambda: run_model(question), on_finish=partial(save, name))
         except WeirError as error:
-            if error.type == "stream-exists":
+            earlier = await weir.replies.read(name) if error.type == "stream-exists" else None
+            if earlier and earlier.state == "streaming":
                 return HttpResponse(status=202)
             raise
         return StreamingHttpResponse(response.body, status=response.status, headers=response.headers)

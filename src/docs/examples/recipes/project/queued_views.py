@@ -19,7 +19,8 @@ class QueuedReplyView(ReplyView):
             weir.replies.reserve(name)
             answer.delay(name, question)
         except WeirError as error:
-            if error.type != "stream-exists":
+            earlier = weir.replies.read(name) if error.type == "stream-exists" else None
+            if not earlier or earlier.state != "streaming":
                 raise
         except Exception:
             weir.replies.fail(name)
