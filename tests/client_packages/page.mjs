@@ -74,6 +74,20 @@ await describe("page", () => {
     assert.deepEqual([first.body, last.headers.authorization, last.headers["last-event-id"].endsWith(":2")], [{ question: "why" }, "login 5", true])
   })
 
+  test("a login that cannot be renewed ends the reply, but not while the backend is unreachable", async () => {
+    const backend = await startBackend()
+    let logins = 0
+    const page = show(ask, backend, { headers: () => (logins++ === 0 ? {} : assert.fail("log in again")) })
+    backend.say(1)
+    await page.has(1)
+    backend.intercept = (_, response) => response.socket.destroy()
+    backend.cut()
+    await until(() => logins > 3)
+    assert.equal(page.reply.state, "reconnecting")
+    backend.intercept = respond(401)
+    await assert.rejects(page.reply.ended, /log in again/)
+  })
+
   test("it leaves a silent connection, but not a silent model", async () => {
     const [dead, idle] = [await startBackend(), await startBackend()]
     const [resumed, patient] = [show(ask, dead), show(ask, idle)]
@@ -140,6 +154,8 @@ await describe("page", () => {
       [ask, respond(500), { status: 500 }],
       [ask, webPage, { status: 200 }],
       [follow, respond(401), { status: 401 }],
+      [ask, respond(302, { location: "/login" }), /redirected/],
+      [follow, respond(302, { location: "/login" }), /redirected/],
       [follow, webPage, { status: 200 }],
       [follow, respond(200, EVENT_STREAM, "data: 1\n\n"), /response of weir.replies/],
       [follow, respond(200, EVENT_STREAM, "id: a:end\ndata: 1\n\n"), /without endEvent/],

@@ -73,6 +73,8 @@ export class FollowedReply<Event> implements PageReply {
   #failures = 0
   #retryAfterMs = 0
   #isStopped = false
+  /** Whether the backend was reachable after the option `headers` had failed. */
+  #hadNetwork = false
 
   constructor(url: string | URL, options: FollowOptions<Event>, question?: Question) {
     if (typeof url !== "string" && !(url instanceof URL)) throw new TypeError("the first argument must be the reply's URL")
@@ -159,10 +161,12 @@ export class FollowedReply<Event> implements PageReply {
     try {
       request = await abortable(this.#request(question ? "POST" : "GET", signal, question), signal)
     } catch (error) {
-      // A login cannot be renewed while the device is offline.
-      if (this.state === "reconnecting") return undefined
-      throw error
+      // A login cannot be renewed without a network. So only a failure that follows a response of the backend is final.
+      if (this.state !== "reconnecting" || this.#hadNetwork) throw error
+      this.#hadNetwork = await isReachable(this.#url, signal)
+      return undefined
     }
+    this.#hadNetwork = false
     const response = await unlessSilent(fetch(request), question ? REQUEST_MS : SILENCE_MS).catch(() => undefined)
     if (!response) return undefined
     const { ok, status, headers } = response
@@ -179,7 +183,8 @@ export class FollowedReply<Event> implements PageReply {
     const body = question?.body
     if (typeof body === "string") headers.set("content-type", "application/json")
     if (method === "GET" && this.#last) headers.set("last-event-id", `${this.#last.incarnation}:${this.#last.number}`)
-    return new Request(this.#url, { method, headers, body, credentials, signal, cache: "no-store" })
+    // A redirect to another origin's login would look like a lost network, and be repeated for ever.
+    return new Request(this.#url, { method, headers, body, credentials, signal, cache: "no-store", redirect: "manual" })
   }
 
   async #read(body: ReadableStream<Uint8Array>): Promise<EndState | undefined> {
@@ -225,10 +230,17 @@ export class FollowedReply<Event> implements PageReply {
   }
 }
 
+function isReachable(url: URL, signal: AbortSignal): Promise<boolean> {
+  const response = fetch(url, { method: "HEAD", mode: "no-cors", credentials: "omit", cache: "no-store", signal })
+  return unlessSilent(response, SILENCE_MS).then(() => true, () => false)
+}
+
 async function refusal({ method, url }: Request, response: Response): Promise<ReplyError> {
   const { ok, status } = response
   const what = `${method} ${new URL(url).pathname}`
   if (ok) return new ReplyError(`${what} has got ${status} with ${response.headers.get("content-type")}, which is not the response of a reply's route`, status)
+  // A browser hides the status of a redirect.
+  if (status < 400) return new ReplyError(`${what} was redirected, for example to a login`, status)
   const body = await unlessSilent(response.text(), SILENCE_MS).catch(() => "")
   return new ReplyError(`${what} was refused with status ${status}`, status, body)
 }
