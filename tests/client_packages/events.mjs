@@ -258,6 +258,18 @@ await describe("events", () => {
     assert.equal(await write(begun, model(async () => assert.equal(await weir.replies.fail(begun), false))), "complete")
   })
 
+  test("a reserved reply can be failed with a full quota", async () => {
+    const problem = { type: "urn:weir:problem:quota-exceeded" }
+    const overQuota = async () => Response.json(problem, { status: 413, headers: { "content-type": "application/problem+json" } })
+    const client = new Weir({ nodes, token, fetch: (url, init) => (init.method === "POST" ? overQuota() : weir.fetch(url, init)) })
+    const [waiting, begun] = [newName(), newName()]
+    for (const name of [waiting, begun]) await weir.replies.reserve(name, PATIENT)
+    await weir.append(begun, [{ "weir-reply": "begin" }])
+    const page = await weir.replies.resume(waiting)
+    assert.deepEqual([await client.replies.fail(waiting), await client.replies.fail(begun)], [true, false])
+    assert.deepEqual([await dataSentBy(page), (await weir.replies.read(begun)).state], [[{ state: "interrupted" }], "streaming"])
+  })
+
   test("a framework cannot pass Weir's 401 on to a page", async () => {
     const { replies } = new Weir({ nodes, token: "wrong" })
     for (const method of ["begin", "reserve", "resume", "stop", "fail", "read"]) {

@@ -497,6 +497,18 @@ class Races(EventCase):
         self.assertEqual(weir.replies.write(begun, lambda: [weir.replies.fail(begun)]), "complete")
         self.assertEqual(weir.replies.read(begun).events, [False])
 
+    def test_reserved_reply_can_be_failed_with_a_full_quota(self):
+        def limit(exchange):
+            if exchange.command == "POST":
+                exchange.refuse(413, "quota-exceeded")
+
+        client = self.enterContext(Weir(self.enterContext(Gateway(NODES[0], limit)).url, **UNHURRIED))
+        waiting, begun = reserved(self.name), reserved(new_name())
+        weir.append(begun, [{"weir-reply": "begin"}])
+        page = weir.replies.resume(waiting)
+        self.assertEqual([client.replies.fail(waiting), client.replies.fail(begun)], [True, False])
+        self.assertEqual((data_of(page), weir.replies.read(begun).state), ([INTERRUPTED], "streaming"))
+
     def test_response_that_outlives_its_loop_names_the_right_client(self):
         response = asyncio.run(AsyncWeir(NODES, **UNHURRIED).replies.begin(self.name, lambda: model(asyncio.Event())))
         with self.assertRaisesRegex(RuntimeError, "use the blocking client"):

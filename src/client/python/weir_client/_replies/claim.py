@@ -12,7 +12,7 @@ import httpx
 from .._connection import Connection
 from .._errors import MISSING, RestartError, WeirError
 from .._outbox import Outbox
-from .._streams import BEGINNING, AppendOptions, Batch, CreateOptions, append, delete, head, put, read
+from .._streams import BEGINNING, Batch, Conditions, CreateOptions, append, delete, head, put, read
 from .._tasks import start_task
 from .._writer import AsyncWriter, WriterOptions
 from .backend import Backend
@@ -77,18 +77,27 @@ async def reserve(backend: Backend, options: ClaimOptions, start_timeout_seconds
 
 
 async def fail_unclaimed(connection: Connection, format: Format, name: str) -> bool:
-    """Claims and ends a reply in one append, so that it never ends one that a worker has begun. Returns whether it has."""
+    """Ends a reply only while it is empty, so never one that a worker has begun. Returns whether it has."""
     stream = await head(connection, name)
     if not stream or stream.closed or stream.writer_timeout_seconds is None:
         return False
-    options = AppendOptions(incarnation=stream.incarnation, expected_offset="-1", close=True)
     try:
-        await append(connection, name, [format.claim, *format.endings["failed"]], options)
+        await end_as_failed(connection, format, name, Conditions(incarnation=stream.incarnation, expected_offset="-1"))
     except WeirError as error:
         if error.type in MISSING | {"offset-mismatch", "stream-closed", "incarnation-mismatch"}:
             return False
         raise
     return True
+
+
+async def end_as_failed(connection: Connection, format: Format, name: str, conditions: Conditions) -> None:
+    try:
+        await append(connection, name, [format.claim, *format.endings["failed"]], {**conditions, "close": True})
+    except WeirError as error:
+        if error.type != "quota-exceeded":
+            raise
+        # A bare close would fit, but would pass the reply off as stopped.
+        await delete(connection, name, conditions)
 
 
 async def claim(

@@ -4,7 +4,7 @@ import type { Outbox } from "../outbox.ts"
 import { BEGINNING } from "../read.ts"
 import { settlesWithin } from "../time.ts"
 import type { Weir } from "../weir.ts"
-import { put, type CreateOptions } from "../write.ts"
+import { put, type Conditions, type CreateOptions } from "../write.ts"
 import { WRITER_TIMEOUT_SECONDS } from "../writers.ts"
 import type { Format } from "./format.ts"
 import type { ReserveReplyOptions, ReplyLifetime } from "./options.ts"
@@ -56,17 +56,27 @@ export async function reserve(weir: Weir, name: string, options: ReserveReplyOpt
   if (!stream || (cause && !stream.closed)) throw takenError(name, cause)
 }
 
-/** Claims and ends a reply in one append, so that it never ends one that a worker has begun. Returns whether it has. */
+/** Ends a reply only while it is empty, so never one that a worker has begun. Returns whether it has. */
 export async function failUnclaimed(weir: Weir, format: Format<unknown>, name: string, signal?: AbortSignal): Promise<boolean> {
   const stream = await weir.head(name, { signal })
   if (!stream || stream.closed || stream.writerTimeoutSeconds === undefined) return false
-  const messages = [format.claim, ...(format.ending("failed") ?? [])]
   try {
-    await weir.append(name, messages, { incarnation: stream.incarnation, expectedOffset: "-1", close: true, signal })
+    await endAsFailed(weir, format, name, { incarnation: stream.incarnation, expectedOffset: "-1", signal })
     return true
   } catch (error) {
     if (isMissing(error) || hasType(error, "offset-mismatch", "stream-closed", "incarnation-mismatch")) return false
     throw error
+  }
+}
+
+async function endAsFailed(weir: Weir, format: Format<unknown>, name: string, conditions: Conditions): Promise<void> {
+  const messages = [format.claim, ...(format.ending("failed") ?? [])]
+  try {
+    await weir.append(name, messages, { ...conditions, close: true })
+  } catch (error) {
+    if (!hasType(error, "quota-exceeded")) throw error
+    // A bare close would fit, but would pass the reply off as stopped.
+    await weir.delete(name, conditions)
   }
 }
 
