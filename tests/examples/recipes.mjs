@@ -201,6 +201,17 @@ print('is kept:', connection.connection is before); transaction.atomic(weir.repl
   assert.match(program.output, /call write outside of Django's transaction/)
 })
 
+test("after a rollback, a reply fails without starting its model", async () => {
+  const code = `import django; django.setup(); from project.blocking_views import *; from django.db import transaction
+with transaction.atomic():
+    weir.replies.begin('replies/${randomUUID()}', lambda: [1], on_finish=lambda reply: print('ended:', reply.state, reply.events))
+    transaction.set_rollback(True)
+weir.replies.drain()`
+  const program = start(`cd recipes\n${setUp}\npython -c "${code}"`, variables)
+  await program.ended
+  assert.match(program.output, /ended: failed \[\]/)
+})
+
 test("React shows a reply once, although its strict mode runs each effect twice", async (context) => {
   const backend = await startProgram(express, PORT)
   context.after(() => backend.kill())

@@ -12,6 +12,7 @@ from .._runner import Runner, call_in_thread
 from .._tasks import start_task
 from .api import AsyncReplies, begin, check_generate, worker_draft, write
 from .backend import interrupt
+from .commit import Commit
 from .draft import Draft
 from .format import EndState
 from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions
@@ -22,8 +23,6 @@ from .thread_model import ThreadModel
 T = TypeVar("T")
 
 CALLBACKS = ("on_end", "on_error", "on_finish", "on_unstored")
-# A transaction that is rolled back tells nobody.
-COMMIT_SECONDS = 10
 
 # The reply whose model the calling thread runs.
 _writing: ContextVar[Draft] = ContextVar("weir_client_writing")
@@ -54,14 +53,9 @@ class Replies:
         """The model runs in a thread of its own, with a copy of the caller's context variables. It waits for Django's commit."""
         check_generate(generate)
         runner, replies = self._of_process()
-        committed = runner.threads.new_event()
-        if transaction := open_transaction():
-            transaction.on_commit(committed.set)
-        else:
-            committed.set()
-        wait = partial(committed.wait, COMMIT_SECONDS)
-        start = ThreadModel(runner, generate, self, wait).start_in_thread
-        response = runner.run(lambda: begin(replies._backend, name, start, in_threads(options, wait)))
+        commit = Commit(runner)
+        start = ThreadModel(runner, generate, self, commit.require).start_in_thread
+        response = runner.run(lambda: begin(replies._backend, name, start, in_threads(options, commit.wait)))
         return self._blocking(runner, response)
 
     def reserve(self, name: str, **options: Unpack[ReserveReplyOptions]) -> None:
