@@ -30,9 +30,9 @@ class ReplyTask(Task):
     acks_late=True,
     reject_on_worker_lost=True,
     autoretry_for=[DatabaseError, WeirError],
-    # The attempts span an hour, so that a reply is saved after an outage of the database.
+    # The attempts span four minutes, so that a reply is saved after an outage of the database.
     default_retry_delay=30,
-    max_retries=120,
+    max_retries=8,
 )
 def answer(name: str, question: str) -> None:
     # Celery loads this module before Django's models are ready.
