@@ -74,18 +74,17 @@ await describe("page", () => {
     assert.deepEqual([first.body, last.headers.authorization, last.headers["last-event-id"].endsWith(":2")], [{ question: "why" }, "login 5", true])
   })
 
-  test("a login that cannot be renewed ends the reply, but not while the backend is unreachable", async () => {
+  test("if a login cannot be renewed, the backend judges the last one, once there is a network", async () => {
     const backend = await startBackend()
-    let logins = 0
-    const page = show(ask, backend, { headers: () => (logins++ === 0 ? {} : assert.fail("log in again")) })
+    const failures = [new TypeError("offline"), new Error("the backend is restarting"), new Error("log in again")]
+    const page = show(ask, backend, { headers: () => (backend.requests.length === 0 ? { authorization: "first" } : Promise.reject(failures.shift())) })
     backend.say(1)
     await page.has(1)
-    backend.intercept = (_, response) => response.socket.destroy()
+    const statuses = [502, 401]
+    backend.intercept = (_, response) => response.writeHead(statuses.shift()).end()
     backend.cut()
-    await until(() => logins > 3)
-    assert.equal(page.reply.state, "reconnecting")
-    backend.intercept = respond(401)
-    await assert.rejects(page.reply.ended, /log in again/)
+    await assert.rejects(page.reply.ended, { name: "ReplyError", status: 401 })
+    assert.deepEqual([failures, backend.requests.map(({ headers }) => headers.authorization)], [[], ["first", "first", "first"]])
   })
 
   test("it leaves a silent connection, but not a silent model", async () => {

@@ -73,8 +73,7 @@ export class FollowedReply<Event> implements PageReply {
   #failures = 0
   #retryAfterMs = 0
   #isStopped = false
-  /** Whether the backend was reachable after the option `headers` had failed. */
-  #hadNetwork = false
+  #headers: HeadersInit | undefined
 
   constructor(url: string | URL, options: FollowOptions<Event>, question?: Question) {
     if (typeof url !== "string" && !(url instanceof URL)) throw new TypeError("the first argument must be the reply's URL")
@@ -161,12 +160,10 @@ export class FollowedReply<Event> implements PageReply {
     try {
       request = await abortable(this.#request(question ? "POST" : "GET", signal, question), signal)
     } catch (error) {
-      // A login cannot be renewed without a network. So only a failure that follows a response of the backend is final.
-      if (this.state !== "reconnecting" || this.#hadNetwork) throw error
-      this.#hadNetwork = await isReachable(this.#url, signal)
-      return undefined
+      // A login cannot be renewed while the device is offline.
+      if (this.state === "reconnecting") return undefined
+      throw error
     }
-    this.#hadNetwork = false
     const response = await unlessSilent(fetch(request), question ? REQUEST_MS : SILENCE_MS).catch(() => undefined)
     if (!response) return undefined
     const { ok, status, headers } = response
@@ -178,13 +175,24 @@ export class FollowedReply<Event> implements PageReply {
   }
 
   async #request(method: string, signal: AbortSignal, question?: Question): Promise<Request> {
-    const { headers: given, credentials } = this.#options
-    const headers = new Headers(typeof given === "function" ? await unlessSilent(Promise.resolve(given()), SILENCE_MS) : given)
+    const { credentials } = this.#options
+    await this.#renewHeaders()
+    const headers = new Headers(this.#headers)
     const body = question?.body
     if (typeof body === "string") headers.set("content-type", "application/json")
     if (method === "GET" && this.#last) headers.set("last-event-id", `${this.#last.incarnation}:${this.#last.number}`)
     // A redirect to another origin's login would look like a lost network, and be repeated for ever.
     return new Request(this.#url, { method, headers, body, credentials, signal, cache: "no-store", redirect: "manual" })
+  }
+
+  async #renewHeaders(): Promise<void> {
+    const { headers } = this.#options
+    try {
+      this.#headers = typeof headers === "function" ? await unlessSilent(Promise.resolve(headers()), SILENCE_MS) : headers
+    } catch (error) {
+      // `fetch` throws a TypeError without a network. After any other error, the backend says whether the last login has expired.
+      if (this.state !== "reconnecting" || error instanceof TypeError) throw error
+    }
   }
 
   async #read(body: ReadableStream<Uint8Array>): Promise<EndState | undefined> {
@@ -228,11 +236,6 @@ export class FollowedReply<Event> implements PageReply {
     this.state = state
     this.#options.onState?.(state)
   }
-}
-
-function isReachable(url: URL, signal: AbortSignal): Promise<boolean> {
-  const response = fetch(url, { method: "HEAD", mode: "no-cors", credentials: "omit", cache: "no-store", signal })
-  return unlessSilent(response, SILENCE_MS).then(() => true, () => false)
 }
 
 async function refusal({ method, url }: Request, response: Response): Promise<ReplyError> {
