@@ -308,11 +308,32 @@ class Outages(EventCase):
 
         asyncio.run(check())
 
+    def test_drain_waits_for_a_save_that_outlasts_its_cancelled_write(self):
+        async def check():
+            async def generate():
+                yield 1
+                writing.cancel()
+                await asyncio.Event().wait()
+
+            async def save(reply):
+                await asyncio.wait([writing])
+                await client.head(self.name)
+                self.ended.append(reply.events)
+
+            async with AsyncWeir(NODES, **UNHURRIED) as client:
+                writing = asyncio.create_task(client.replies.write(reserved(self.name), generate, on_finish=save))
+                await asyncio.wait([writing])
+                await client.replies.drain()
+                self.assertEqual(self.ended, [[1]])
+
+        with mock.patch("weir_client._replies.draft.GRACE_SECONDS", 0):
+            asyncio.run(check())
+
     def test_write_fails_whatever_its_callback_or_its_token_raises(self):
         def fail(*_):
             raise error
 
-        for error in [StopIteration(), asyncio.CancelledError(), CancelledError(), SystemExit()]:
+        for error in [StopIteration(), asyncio.CancelledError(), CancelledError(), SystemExit(), BaseException()]:
             with self.subTest(repr(error)), self.assertRaises(RuntimeError):
                 weir.replies.write(reserved(new_name()), list, on_finish=fail)
         error = StopIteration()

@@ -201,15 +201,16 @@ print('is kept:', connection.connection is before); transaction.atomic(weir.repl
   assert.match(program.output, /call write outside of Django's transaction/)
 })
 
-test("after a rollback, a reply fails without starting its model", async () => {
+test("after a rollback, the model and the callbacks share one wait for the commit", async () => {
   const code = `import django; django.setup(); from project.blocking_views import *; from django.db import transaction
+from unittest import mock; from weir_client._threads import Threads; commit = mock.Mock(); Threads.new_event = lambda _: commit
 with transaction.atomic():
-    weir.replies.begin('replies/${randomUUID()}', lambda: [1], on_finish=lambda reply: print('ended:', reply.state, reply.events))
+    weir.replies.begin('replies/${randomUUID()}', lambda: [1], on_finish=lambda reply: print('ended:', reply.state))
     transaction.set_rollback(True)
-weir.replies.drain()`
+weir.replies.drain(); [first], [second] = [call.args for call in commit.wait.call_args_list]; print('is shared:', second < first)`
   const program = start(`cd recipes\n${setUp}\npython -c "${code}"`, variables)
   await program.ended
-  assert.match(program.output, /ended: failed \[\]/)
+  assert.match(program.output, /ended: complete\s+is shared: True/)
 })
 
 test("React shows a reply once, although its strict mode runs each effect twice", async (context) => {

@@ -42,6 +42,8 @@ class Backend:
         self.hedged: set[str] = set()
         # The owner of the responses whose pages can reconnect to another backend.
         self.resumable = object()
+        # The owner of the calls of `on_finish`. `drain` waits for them, and `cancel` spares them.
+        self.saves = object()
 
     def start_work(self, work: Callable[[], Awaitable[object]], on_error: OnError | None) -> asyncio.Task[None]:
         """Starts what goes on after the response."""
@@ -59,7 +61,7 @@ class Backend:
             raise ValueError("timeout must be 0 seconds or more")
         try:
             async with asyncio.timeout(timeout):
-                while tasks := tasks_of(self):
+                while tasks := tasks_of(self) + tasks_of(self.saves):
                     await asyncio.wait(tasks)
         except TimeoutError:
             await interrupt(list(self.drafts))

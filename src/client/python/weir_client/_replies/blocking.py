@@ -1,6 +1,7 @@
 """Replies of any JSON events, for a client that blocks. Its loop runs those for asyncio, and a thread runs each model."""
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -12,7 +13,6 @@ from .._runner import Runner, call_in_thread
 from .._tasks import start_task
 from .api import AsyncReplies, begin, check_generate, worker_draft, write
 from .backend import interrupt
-from .commit import Commit
 from .draft import Draft
 from .format import EndState
 from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions
@@ -23,6 +23,8 @@ from .thread_model import ThreadModel
 T = TypeVar("T")
 
 CALLBACKS = ("on_end", "on_error", "on_finish", "on_unstored")
+# A transaction that is rolled back tells nobody.
+COMMIT_SECONDS = 10
 
 # The reply whose model the calling thread runs.
 _writing: ContextVar[Draft] = ContextVar("weir_client_writing")
@@ -53,9 +55,18 @@ class Replies:
         """The model runs in a thread of its own, with a copy of the caller's context variables. It waits for Django's commit."""
         check_generate(generate)
         runner, replies = self._of_process()
-        commit = Commit(runner)
-        start = ThreadModel(runner, generate, self, commit.require).start_in_thread
-        response = runner.run(lambda: begin(replies._backend, name, start, in_threads(options, commit.wait)))
+        committed = runner.threads.new_event()
+        if transaction := open_transaction():
+            transaction.on_commit(committed.set)
+        else:
+            committed.set()
+        deadline = time.monotonic() + COMMIT_SECONDS
+
+        def wait() -> None:
+            committed.wait(max(deadline - time.monotonic(), 0))
+
+        start = ThreadModel(runner, generate, self, wait).start_in_thread
+        response = runner.run(lambda: begin(replies._backend, name, start, in_threads(options, wait)))
         return self._blocking(runner, response)
 
     def reserve(self, name: str, **options: Unpack[ReserveReplyOptions]) -> None:
@@ -145,15 +156,8 @@ def in_threads(options: Any, wait: Callable[[], object] = lambda: None) -> Any:
     """The callbacks for a reply's end run when `wait` has returned."""
 
     def call(name: str, argument: object) -> object:
-        if name not in ("on_end", "on_finish"):
-            return options[name](argument)
-        wait()
-        try:
-            return options[name](argument)
-        except Exception:
-            raise
-        except BaseException as cause:
-            # No caller is there to get a SystemExit, so the reply would pass for saved.
-            raise RuntimeError(f"{name} has raised {cause!r}") from cause
+        if name in ("on_end", "on_finish"):
+            wait()
+        return options[name](argument)
 
     return options | {name: partial(call_in_thread, partial(call, name)) for name in CALLBACKS if options.get(name)}

@@ -256,9 +256,19 @@ class Draft:
             return None
         if not self._on_finish_task:
             outcome = Outcome(batch=self._in_memory(state), state=state, is_stored=is_stored)
-            self._on_finish_task = self._context.run(start_task, self._reporting(call(on_finish, outcome)))
+            self._on_finish_task = self._context.run(start_task, self._save(on_finish, outcome), self.backend.saves)
             self._on_finish_task.add_done_callback(self._log_if_cancelled)
         return self._on_finish_task
+
+    async def _save(self, on_finish: Callable[[Outcome], object], outcome: Outcome) -> None:
+        """Reports any end of the callback but a return, so that a job never passes for done without its save."""
+        try:
+            await self._reporting(call(on_finish, outcome))
+        except GeneratorExit:
+            raise
+        except BaseException as cause:
+            await report(RuntimeError(f"on_finish has ended with {cause!r}"), self.options.on_error)
+            raise
 
     def _log_if_cancelled(self, task: asyncio.Task[None]) -> None:
         if task.cancelled():
