@@ -292,9 +292,12 @@ test("AG-UI's own client gets one end for each run, an approval, and a run again
   }
   assert.deepEqual([await endsOf(silent, {}, 5000), lastText(silent)], [["success"], `${words(10)} `])
 
-  const runId = randomUUID()
+  const [runId, forwardedProps] = [randomUUID(), { reconnect: true }]
   const [asking, reloaded] = [newAgent("order"), newAgent("order")]
-  assert.deepEqual([await endsOf(asking, { runId }), await endsOf(reloaded, { runId })], [["interrupt"], ["interrupt"]])
+  assert.deepEqual([await endsOf(asking, { runId }), await endsOf(reloaded, { runId, forwardedProps })], [["interrupt"], ["interrupt"]])
+  await assert.rejects(endsOf(newAgent("another question"), { runId }), /500/)
+  // This stands for a run that has expired.
+  assert.deepEqual(await endsOf(newAgent("order"), { forwardedProps }), ["error"])
   const resume = [{ interruptId: reloaded.pendingInterrupts[0].id, status: "resolved", payload: { approved: true } }]
   assert.deepEqual([await endsOf(reloaded, { resume }), lastText(reloaded)], [["success"], "The tea is ordered. "])
 
@@ -306,6 +309,6 @@ test("AG-UI's own client gets one end for each run, an approval, and a run again
     if (!isEarly) await until(() => lastText(agent)).then(stop)
     assert.deepEqual(await ends, ["cancelled"])
     // After a reload, the agent may have another thread's id.
-    assert.deepEqual(await endsOf(newAgent(words(1000)), { runId }), ["cancelled"])
+    assert.deepEqual(await endsOf(newAgent(words(1000)), { runId, forwardedProps }), ["cancelled"])
   }
 })

@@ -1,8 +1,9 @@
-/** Runs an `HttpAgent` of AG-UI. After a lost connection, it asks for the same run again, and so starts no second agent. */
+/** Runs an `HttpAgent` of AG-UI. After a lost connection, it reconnects to the same run, which starts no second agent. */
 export async function runToEnd(agent, parameters = {}, subscriber = {}, silenceMs = 45_000) {
   const runId = parameters.runId ?? crypto.randomUUID()
   const { messages, state } = structuredClone({ messages: agent.messages, state: agent.state })
   const ownFetch = agent.fetch
+  let { forwardedProps } = parameters
   let hasEnded = false
   let failures = 0
   const onEvent = (details) => {
@@ -13,10 +14,13 @@ export async function runToEnd(agent, parameters = {}, subscriber = {}, silenceM
   for (;;) {
     const watch = watchSilence(ownFetch, silenceMs)
     agent.fetch = watch.fetch
-    const error = await agent.runAgent({ ...parameters, runId }, { ...subscriber, onEvent }).then(() => undefined, (error) => error)
+    const error = await agent.runAgent({ ...parameters, runId, forwardedProps }, { ...subscriber, onEvent }).then(() => undefined, (error) => error)
     agent.fetch = ownFetch
     watch.end()
     if (hasEnded) return
+    // A proxy sends 502 and 504 also if the backend has got the question. Any other status refuses it.
+    if (!forwardedProps?.reconnect && error?.status && ![502, 504].includes(error.status)) throw error
+    forwardedProps = { ...forwardedProps, reconnect: true }
     if (++failures === 10) throw error ?? new Error("The backend cannot be reached.")
     await new Promise((resolve) => setTimeout(resolve, 1000))
     // The run comes from its beginning, with all of its messages and of its changes to the state.

@@ -58,9 +58,13 @@ app = FastAPI(lifespan=lifespan, openapi_url=None)
 async def ag_ui(run: RunAgentInput) -> Response:
     name = f"replies/{UUID(run.run_id)}"
     try:
-        response = await weir.replies.begin(name, lambda: run_agent(run))
+        if (run.forwarded_props or {}).get("reconnect"):
+            response = await weir.replies.resume(name)
+        else:
+            response = await weir.replies.begin(name, lambda: run_agent(run))
     except WeirError as error:
-        if error.type != "stream-exists":
+        earlier = await weir.replies.read(name) if error.type == "stream-exists" else None
+        if not earlier or earlier.state != "streaming":
             raise
         response = await weir.replies.resume(name)
     return StreamingResponse(as_run(run, response.body), response.status, response.headers)
