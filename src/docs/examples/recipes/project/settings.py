@@ -6,7 +6,10 @@ SECRET_KEY = "only for this example"
 ALLOWED_HOSTS = ["127.0.0.1"]
 INSTALLED_APPS = ["project"]
 DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
-DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": HERE / "answers.db"}}
+# With the health checks, a save gets no pooled connection that a restart of the database has ended.
+DATABASES = {
+    "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": HERE / "answers.db", "CONN_HEALTH_CHECKS": True}
+}
 ROOT_URLCONF = os.environ.get("ROUTES", "project.blocking_views")
 LOGGING = {
     "version": 1,
