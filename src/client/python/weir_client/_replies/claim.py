@@ -12,7 +12,7 @@ import httpx
 from .._connection import Connection
 from .._errors import MISSING, RestartError, WeirError
 from .._outbox import Outbox
-from .._streams import BEGINNING, Batch, Conditions, CreateOptions, append, delete, head, put, read
+from .._streams import BEGINNING, Batch, CreateOptions, append, delete, head, put, read
 from .._tasks import start_task
 from .._writer import AsyncWriter, WriterOptions
 from .backend import Backend
@@ -82,7 +82,7 @@ async def fail_unclaimed(connection: Connection, format: Format, name: str) -> b
     if not stream or stream.closed or stream.writer_timeout_seconds is None:
         return False
     try:
-        await end_as_failed(connection, format, name, Conditions(incarnation=stream.incarnation, expected_offset="-1"))
+        await end_as_failed(connection, format, name, stream.incarnation)
     except WeirError as error:
         if error.type in MISSING | {"offset-mismatch", "stream-closed", "incarnation-mismatch"}:
             return False
@@ -90,14 +90,15 @@ async def fail_unclaimed(connection: Connection, format: Format, name: str) -> b
     return True
 
 
-async def end_as_failed(connection: Connection, format: Format, name: str, conditions: Conditions) -> None:
+async def end_as_failed(connection: Connection, format: Format, name: str, incarnation: str) -> None:
+    messages = [format.claim, *format.endings["failed"]]
     try:
-        await append(connection, name, [format.claim, *format.endings["failed"]], {**conditions, "close": True})
+        await append(connection, name, messages, {"incarnation": incarnation, "expected_offset": "-1", "close": True})
     except WeirError as error:
         if error.type != "quota-exceeded":
             raise
         # A bare close would fit, but would pass the reply off as stopped.
-        await delete(connection, name, conditions)
+        await delete(connection, name, {"incarnation": incarnation, "expected_offset": "-1"})
 
 
 async def claim(
