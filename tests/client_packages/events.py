@@ -6,6 +6,7 @@ import functools
 import http.server
 import json
 import re
+import sys
 import threading
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from pathlib import Path
@@ -328,6 +329,60 @@ class Outages(EventCase):
 
         with mock.patch("weir_client._replies.draft.GRACE_SECONDS", 0):
             asyncio.run(check())
+
+    def test_write_that_a_disconnect_interrupts_fails_with_its_save(self):
+        async def check(on_finish):
+            async def generate():
+                yield 1
+                running.set()
+                await asyncio.Event().wait()
+
+            client, running = AsyncWeir(NODES, **UNHURRIED), asyncio.Event()
+            writing = asyncio.create_task(client.replies.write(reserved(new_name()), generate, on_finish=on_finish))
+            await running.wait()
+            await client.disconnect()
+            return await writing
+
+        self.assertEqual(asyncio.run(check(id)), "interrupted")
+        self.assertRaises(TypeError, asyncio.run, check(int))
+        with mock.patch("weir_client._replies.draft.GRACE_SECONDS", 0), self.assertLogs("weir_client", "ERROR"):
+            self.assert_fails("unavailable", lambda: asyncio.run(check(lambda _: asyncio.Event().wait())))
+
+    def test_write_is_complete_if_a_disconnect_comes_during_its_save(self):
+        async def check():
+            async def save(_):
+                saving.set()
+                await disconnecting.wait()
+
+            client, saving, disconnecting = AsyncWeir(NODES, **UNHURRIED), asyncio.Event(), asyncio.Event()
+            writing = asyncio.create_task(client.replies.write(reserved(self.name), lambda: model(1), on_finish=save))
+            await saving.wait()
+            disconnecting.set()
+            await client.disconnect()
+            return await writing
+
+        self.assertEqual(asyncio.run(check()), "complete")
+
+    def test_disconnect_does_not_wait_for_callbacks_that_hang(self):
+        def hang(_):
+            called.set()
+            released.wait(240)
+            self.ended.append("returned")
+
+        client, called, released = self.client(), threading.Event(), threading.Event()
+        self.addCleanup(released.set)
+        self.begin(client, 1, on_finish=hang, on_error=hang)
+        self.assertTrue(called.wait(240))
+        with mock.patch("weir_client._replies.draft.GRACE_SECONDS", 0), self.assertLogs("weir_client", "ERROR"):
+            client.disconnect()
+        self.assertEqual(self.ended, [])
+
+    def test_callback_that_exits_is_logged(self):
+        for callback in ["on_finish", "on_end"]:
+            with self.subTest(callback), self.assertLogs("weir_client", "ERROR") as logs:
+                weir.replies.begin(new_name(), list, **{callback: sys.exit})
+                wait_until(lambda: logs.records, "the log")
+                self.assertIsInstance(logs.records[0].exc_info[1], SystemExit)
 
     def test_write_fails_whatever_its_callback_or_its_token_raises(self):
         def fail(*_):

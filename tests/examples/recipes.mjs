@@ -201,16 +201,17 @@ print('is kept:', connection.connection is before); transaction.atomic(weir.repl
   assert.match(program.output, /call write outside of Django's transaction/)
 })
 
-test("after a rollback, the model and the callbacks share one wait for the commit", async () => {
+test("after a rollback, the model has the whole wait for the commit, and the callbacks do not wait again", async () => {
   const code = `import django; django.setup(); from project.blocking_views import *; from django.db import transaction
-from unittest import mock; from weir_client._threads import Threads; commit = mock.Mock(); Threads.new_event = lambda _: commit
+import threading; from weir_client._threads import Threads; commit = threading.Event(); Threads.new_event = lambda _: commit
+commit.wait = lambda seconds: print('waits:', 0 if commit.is_set() else seconds)
 with transaction.atomic():
     weir.replies.begin('replies/${randomUUID()}', lambda: [1], on_finish=lambda reply: print('ended:', reply.state))
     transaction.set_rollback(True)
-weir.replies.drain(); [first], [second] = [call.args for call in commit.wait.call_args_list]; print('is shared:', second < first)`
+weir.replies.drain()`
   const program = start(`cd recipes\n${setUp}\npython -c "${code}"`, variables)
   await program.ended
-  assert.match(program.output, /ended: complete\s+is shared: True/)
+  assert.match(program.output, /waits: 10\s+waits: 0\s+ended: complete/)
 })
 
 test("React shows a reply once, although its strict mode runs each effect twice", async (context) => {

@@ -156,10 +156,11 @@ async def write(draft: Draft, model: StartModel, errors: list[Exception]) -> End
         if is_being_cancelled():
             raise
         # The client has disconnected.
-        return "interrupted"
+        state = "interrupted"
     if errors:
         raise errors[0]
-    return state
+    saved = draft.require_saved()
+    return saved.state if saved and saved.is_stored else state
 
 
 def start(draft: Draft, model: StartModel) -> asyncio.Task[EndState]:

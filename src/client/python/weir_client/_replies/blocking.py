@@ -1,7 +1,6 @@
 """Replies of any JSON events, for a client that blocks. Its loop runs those for asyncio, and a thread runs each model."""
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -60,10 +59,11 @@ class Replies:
             transaction.on_commit(committed.set)
         else:
             committed.set()
-        deadline = time.monotonic() + COMMIT_SECONDS
 
         def wait() -> None:
-            committed.wait(max(deadline - time.monotonic(), 0))
+            committed.wait(COMMIT_SECONDS)
+            # After a rollback, the callbacks need not wait as long again.
+            committed.set()
 
         start = ThreadModel(runner, generate, self, wait).start_in_thread
         response = runner.run(lambda: begin(replies._backend, name, start, in_threads(options, wait)))

@@ -68,7 +68,7 @@ class Draft:
         # The context of the reply's task, once that has started.
         self._context: Context | None = None
         self._has_run = False
-        self._on_finish_task: asyncio.Task[None] | None = None
+        self._on_finish_task: asyncio.Task[Outcome] | None = None
         self._mark_watch: asyncio.Task[None] | None = None
 
     @property
@@ -166,6 +166,17 @@ class Draft:
         await self._call_on_finish(self._model_end or "interrupted", is_stored=False)
         await self.done.wait()
 
+    def require_saved(self) -> Outcome | None:
+        """Returns what `on_finish` has got, if a call was due. Raises unless that call is over."""
+        if not self.options.on_finish or self._context is None:
+            return None
+        task = self._on_finish_task
+        if not task or not task.done() or task.cancelled():
+            raise WeirError(f"on_finish of {self.name} has not returned: the client is disconnected", "unavailable")
+        if cause := task.exception():
+            raise RuntimeError(f"on_finish has ended with {cause!r}") from cause
+        return task.result()
+
     def abandon(self) -> None:
         """Ends a reply whose task is cancelled. The sender stores the rest, and `disconnect` or the end of the loop waits for that."""
         self._abort()
@@ -249,7 +260,7 @@ class Draft:
         if task := self._start_on_finish(state, is_stored):
             await asyncio.wait([task])
 
-    def _start_on_finish(self, state: EndState, is_stored: bool) -> asyncio.Task[None] | None:
+    def _start_on_finish(self, state: EndState, is_stored: bool) -> asyncio.Task[Outcome] | None:
         """Only the first call counts. The callback has a task of its own, which a cancelled caller leaves running."""
         on_finish = self.options.on_finish
         if not on_finish or self._context is None:
@@ -257,22 +268,18 @@ class Draft:
         if not self._on_finish_task:
             outcome = Outcome(batch=self._in_memory(state), state=state, is_stored=is_stored)
             self._on_finish_task = self._context.run(start_task, self._save(on_finish, outcome), self.backend.saves)
-            self._on_finish_task.add_done_callback(self._log_if_cancelled)
+            self._on_finish_task.add_done_callback(self._log_unless_returned)
         return self._on_finish_task
 
-    async def _save(self, on_finish: Callable[[Outcome], object], outcome: Outcome) -> None:
-        """Reports any end of the callback but a return, so that a job never passes for done without its save."""
-        try:
-            await self._reporting(call(on_finish, outcome))
-        except GeneratorExit:
-            raise
-        except BaseException as cause:
-            await report(RuntimeError(f"on_finish has ended with {cause!r}"), self.options.on_error)
-            raise
+    async def _save(self, on_finish: Callable[[Outcome], object], outcome: Outcome) -> Outcome:
+        await self._reporting(call(on_finish, outcome))
+        return outcome
 
-    def _log_if_cancelled(self, task: asyncio.Task[None]) -> None:
+    def _log_unless_returned(self, task: asyncio.Task[Outcome]) -> None:
         if task.cancelled():
             log.error("on_finish of %s was cancelled: await replies.drain() before the event loop ends", self.name)
+        elif error := task.exception():
+            log.error("on_finish of %s has failed", self.name, exc_info=error)
 
     async def _reporting(self, work: Awaitable[None]) -> None:
         try:
@@ -346,7 +353,11 @@ class Draft:
             await until_closed(connection, name)
 
     def _on_done(self, model: RunningModel | None, task: asyncio.Task[EndState]) -> None:
-        if task.cancelled() or task.exception():
+        if task.cancelled():
+            self.abandon()
+        elif error := task.exception():
+            # `on_error` takes no `SystemExit`, and a reply of `begin` has no caller who would get it.
+            log.error("%s has ended with an exception", self.name, exc_info=error)
             self.abandon()
         if not self._has_run:
             start_task(self._wind_down(model), self.backend)
