@@ -313,3 +313,41 @@ test("AG-UI's own client gets one end for each run, an approval, and a run again
     assert.deepEqual(await endsOf(newAgent(words(1000)), { runId, forwardedProps }), ["cancelled"])
   }
 })
+
+/** An agent whose backend always responds with these events. */
+function agentFor(events) {
+  const agent = new HttpAgent({ url: "/ag-ui" })
+  const body = events.map((event) => `data: ${JSON.stringify(event)}\n\n`).join("")
+  agent.fetch = async () => new Response(body, { headers: { "content-type": "text/event-stream" } })
+  return agent
+}
+
+test("AG-UI's own client accepts a stop while subagents run", async () => {
+  const started = (subagentRunId) => ({ type: "SUBAGENT_STARTED", subagentRunId, name: "researcher" })
+  const events = [
+    { type: "RUN_STARTED", threadId: "t", runId: "r" },
+    { type: "STEP_STARTED", stepName: "think" },
+    ...["done", "failed", "running"].map(started),
+    { type: "STEP_STARTED", stepName: "think", subagentRunId: "done" },
+    { type: "STEP_FINISHED", stepName: "think", subagentRunId: "done" },
+    { type: "SUBAGENT_FINISHED", subagentRunId: "done" },
+    { type: "SUBAGENT_ERROR", subagentRunId: "failed", message: "It has failed." },
+    { type: "STEP_STARTED", stepName: "think", subagentRunId: "running" },
+    { type: "TEXT_MESSAGE_START", messageId: "m", role: "assistant", subagentRunId: "running" },
+  ]
+  const code = `import json, os, types; from ag_ui_events import Run; run = Run(types.SimpleNamespace(thread_id='t', run_id='r'))
+print('sent:', json.dumps([*(sent for event in json.loads(os.environ['EVENTS']) for sent in run.add(event)), *run.end('stopped')]))`
+  const program = start(`cd recipes\n${setUp}\npython -c "${code}"`, { EVENTS: JSON.stringify(events) })
+  await program.ended
+  const ends = []
+  await agentFor(JSON.parse(program.output.match(/sent: (.*)/)[1])).runAgent({}, {
+    onSubagentErrorEvent: ({ event }) => void ends.push(event.subagentRunId),
+    onRunFinishedEvent: ({ outcome }) => void ends.push(outcome),
+  })
+  assert.deepEqual(ends, ["failed", "running", "cancelled"])
+})
+
+test("AG-UI's page gives up on a run that never gets further", async () => {
+  const agent = agentFor([{ type: "RUN_STARTED", threadId: "t", runId: "r" }, { type: "STEP_FINISHED", stepName: "unknown" }])
+  await assert.rejects(runToEnd(agent), /was not started/)
+})

@@ -8,13 +8,14 @@ from ag_ui.core import RunAgentInput
 
 Event = dict[str, Any]
 
-# For each event that begins something: the event that ends it, and the field that both have.
+# For each event that begins something: the events that end it, of which a stop sends the first, and the fields that identify it.
 ENDS = {
-    "TEXT_MESSAGE_START": ("TEXT_MESSAGE_END", "messageId"),
-    "REASONING_START": ("REASONING_END", "messageId"),
-    "REASONING_MESSAGE_START": ("REASONING_MESSAGE_END", "messageId"),
-    "TOOL_CALL_START": ("TOOL_CALL_END", "toolCallId"),
-    "STEP_STARTED": ("STEP_FINISHED", "stepName"),
+    "TEXT_MESSAGE_START": (["TEXT_MESSAGE_END"], ["messageId"]),
+    "REASONING_START": (["REASONING_END"], ["messageId"]),
+    "REASONING_MESSAGE_START": (["REASONING_MESSAGE_END"], ["messageId"]),
+    "TOOL_CALL_START": (["TOOL_CALL_END"], ["toolCallId"]),
+    "STEP_STARTED": (["STEP_FINISHED"], ["stepName", "subagentRunId"]),
+    "SUBAGENT_STARTED": (["SUBAGENT_ERROR", "SUBAGENT_FINISHED"], ["subagentRunId"]),
 }
 
 
@@ -33,10 +34,14 @@ class Run:
             return []
         if event["type"] == "RUN_STARTED":
             self._has_started = True
-        self._owed = [owed for owed in self._owed if not owed.items() <= event.items()]
-        if event["type"] in ENDS:
-            end, field = ENDS[event["type"]]
-            self._owed.append({"type": end, field: event[field]})
+        for start, (ends, fields) in ENDS.items():
+            end = {"type": ends[0]} | {field: event[field] for field in fields if field in event}
+            if end["type"] == "SUBAGENT_ERROR":
+                end["message"] = "The run was stopped."
+            if event["type"] == start:
+                self._owed.append(end)
+            elif event["type"] in ends and end in self._owed:
+                self._owed.remove(end)
         return [event]
 
     def end(self, state: str) -> list[Event]:
