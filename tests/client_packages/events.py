@@ -348,20 +348,43 @@ class Outages(EventCase):
         with mock.patch("weir_client._replies.draft.GRACE_SECONDS", 0), self.assertLogs("weir_client", "ERROR"):
             self.assert_fails("unavailable", lambda: asyncio.run(check(lambda _: asyncio.Event().wait())))
 
-    def test_write_is_complete_if_a_disconnect_comes_during_its_save(self):
-        async def check():
+    def test_write_keeps_its_state_if_a_disconnect_comes_during_its_save(self):
+        async def check(name, is_stopped):
+            async def generate():
+                if is_stopped:
+                    weir.replies.stop(name)
+                yield 1
+
             async def save(_):
                 saving.set()
                 await disconnecting.wait()
 
             client, saving, disconnecting = AsyncWeir(NODES, **UNHURRIED), asyncio.Event(), asyncio.Event()
-            writing = asyncio.create_task(client.replies.write(reserved(self.name), lambda: model(1), on_finish=save))
+            writing = asyncio.create_task(client.replies.write(reserved(name), generate, on_finish=save))
             await saving.wait()
             disconnecting.set()
             await client.disconnect()
             return await writing
 
-        self.assertEqual(asyncio.run(check()), "complete")
+        self.assertEqual(asyncio.run(check(new_name(), is_stopped=False)), "complete")
+        self.assertEqual(asyncio.run(check(new_name(), is_stopped=True)), "stopped")
+
+    def test_write_fails_if_a_disconnect_comes_during_its_claim_or_its_last_append(self):
+        async def check(step):
+            async def hang(*_):
+                reached.set()
+                await asyncio.Event().wait()
+
+            client, reached = AsyncWeir(NODES, **UNHURRIED), asyncio.Event()
+            with mock.patch.object(Draft, step, hang):
+                writing = asyncio.create_task(client.replies.write(reserved(new_name()), lambda: model(1)))
+                await reached.wait()
+            await client.disconnect()
+            await writing
+
+        for step in ["_claim", "_store"]:
+            with self.subTest(step):
+                self.assert_fails("unavailable", functools.partial(asyncio.run, check(step)))
 
     def test_disconnect_does_not_wait_for_callbacks_that_hang(self):
         def hang(_):

@@ -37,7 +37,7 @@ async def first_of(*waits: Coroutine[object, None, object]) -> None:
                 task.exception()
 
 
-async def wait_despite_cancellation(task: asyncio.Task[object], seconds: float) -> None:
+async def wait_despite_cancellation(task: asyncio.Task[None], seconds: float) -> None:
     """For a caller that is already cancelled, and will raise that. anyio cancels it again at each turn of the loop."""
     deadline = time.monotonic() + seconds
     while not task.done() and time.monotonic() < deadline:

@@ -146,24 +146,22 @@ def worker_draft(backend: Backend, name: str, options: WriteReplyOptions, on_err
 async def write(draft: Draft, model: StartModel, errors: list[Exception]) -> EndState:
     """`errors` are those that the draft has reported."""
 
-    async def claim_and_run() -> EndState:
+    async def claim_and_run() -> None:
         await draft.claim()
-        return await start(draft, model)
+        await start(draft, model)
 
     try:
-        state = await start_task(claim_and_run(), draft.backend)
+        await start_task(claim_and_run(), draft.backend)
     except asyncio.CancelledError:
+        # Otherwise the client has disconnected.
         if is_being_cancelled():
             raise
-        # The client has disconnected.
-        state = "interrupted"
     if errors:
         raise errors[0]
-    saved = draft.require_saved()
-    return saved.state if saved and saved.is_stored else state
+    return draft.require_end()
 
 
-def start(draft: Draft, model: StartModel) -> asyncio.Task[EndState]:
+def start(draft: Draft, model: StartModel) -> asyncio.Task[None]:
     return draft.start(None if draft.aborted.is_set() else model(draft))
 
 

@@ -64,11 +64,13 @@ class Draft:
         self._early_end: EarlyEnd | None = None
         # How the model has ended, once it has.
         self._model_end: EndState | None = None
+        # How the reply ends if its task is cancelled now. Absent while that depends on a request to Weir.
+        self._known_end: EndState | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         # The context of the reply's task, once that has started.
         self._context: Context | None = None
         self._has_run = False
-        self._on_finish_task: asyncio.Task[Outcome] | None = None
+        self._on_finish_task: asyncio.Task[None] | None = None
         self._mark_watch: asyncio.Task[None] | None = None
 
     @property
@@ -136,9 +138,10 @@ class Draft:
             page.read_stored()
         return await page.response()
 
-    def start(self, model: RunningModel | None) -> asyncio.Task[EndState]:
+    def start(self, model: RunningModel | None) -> asyncio.Task[None]:
         """Ends the reply after its model. The task passes all errors to `on_error`."""
         self._context = copy_context()
+        self._known_end = self._early_end or "interrupted"
         task = start_task(self._run(model), self.backend)
         task.add_done_callback(partial(self._on_done, model))
         return task
@@ -166,16 +169,15 @@ class Draft:
         await self._call_on_finish(self._model_end or "interrupted", is_stored=False)
         await self.done.wait()
 
-    def require_saved(self) -> Outcome | None:
-        """Returns what `on_finish` has got, if a call was due. Raises unless that call is over."""
-        if not self.options.on_finish or self._context is None:
-            return None
-        task = self._on_finish_task
-        if not task or not task.done() or task.cancelled():
-            raise WeirError(f"on_finish of {self.name} has not returned: the client is disconnected", "unavailable")
-        if cause := task.exception():
+    def require_end(self) -> EndState:
+        """Returns how the reply has ended. Raises if a disconnect has left that open, or if `on_finish` has not returned."""
+        save = self._on_finish_task
+        has_saved = save is not None and save.done() and not save.cancelled()
+        if self._known_end in (None, "failed") or (self.options.on_finish and not has_saved):
+            raise WeirError(f"{self.name} is unfinished: the client is disconnected", "unavailable")
+        if save and (cause := save.exception()):
             raise RuntimeError(f"on_finish has ended with {cause!r}") from cause
-        return task.result()
+        return self._known_end
 
     def abandon(self) -> None:
         """Ends a reply whose task is cancelled. The sender stores the rest, and `disconnect` or the end of the loop waits for that."""
@@ -217,10 +219,10 @@ class Draft:
             self._early_end = state
             self._aborted.set()
 
-    async def _run(self, model: RunningModel | None) -> EndState:
+    async def _run(self, model: RunningModel | None) -> None:
         self._has_run = True
         try:
-            return await self._end(model)
+            await self._end(model)
         except GeneratorExit:
             raise
         except BaseException:
@@ -230,23 +232,25 @@ class Draft:
                 await wait_despite_cancellation(on_finish, GRACE_SECONDS)
             raise
 
-    async def _end(self, model: RunningModel | None) -> EndState:
+    async def _end(self, model: RunningModel | None) -> None:
         failure = await model.end() if model else None
         # A writer that has failed refuses the end too.
         state: EndState = "failed" if failure else self._early_end or "complete"
         # A model that the writer has aborted did not complete.
         model_end = self._model_end = "interrupted" if state == "complete" and self.is_aborted() else state
+        self._known_end = None if model_end == "complete" else model_end
         if failure:
             await report(failure, self.options.on_error)
         try:
             await self._store(self._last_batch(state))
         except Exception as cause:  # noqa: BLE001 (it is reported)
             error = as_weir_error(cause)
+            self._known_end = state_after(error)
             await self._reporting(self._end_as_stored(error, model_end))
             await self._call_on_finish(state_after(error), is_stored=False)
-            return state_after(error)
+            return
+        self._known_end = state
         await self._reporting(self._end_from_memory(state))
-        return state
 
     def _last_batch(self, state: EndState) -> Batch:
         is_left_open = state == "interrupted" and state not in self._format.endings
@@ -260,22 +264,19 @@ class Draft:
         if task := self._start_on_finish(state, is_stored):
             await asyncio.wait([task])
 
-    def _start_on_finish(self, state: EndState, is_stored: bool) -> asyncio.Task[Outcome] | None:
+    def _start_on_finish(self, state: EndState, is_stored: bool) -> asyncio.Task[None] | None:
         """Only the first call counts. The callback has a task of its own, which a cancelled caller leaves running."""
         on_finish = self.options.on_finish
         if not on_finish or self._context is None:
             return None
         if not self._on_finish_task:
             outcome = Outcome(batch=self._in_memory(state), state=state, is_stored=is_stored)
-            self._on_finish_task = self._context.run(start_task, self._save(on_finish, outcome), self.backend.saves)
+            save = self._reporting(call(on_finish, outcome))
+            self._on_finish_task = self._context.run(start_task, save, self.backend.saves)
             self._on_finish_task.add_done_callback(self._log_unless_returned)
         return self._on_finish_task
 
-    async def _save(self, on_finish: Callable[[Outcome], object], outcome: Outcome) -> Outcome:
-        await self._reporting(call(on_finish, outcome))
-        return outcome
-
-    def _log_unless_returned(self, task: asyncio.Task[Outcome]) -> None:
+    def _log_unless_returned(self, task: asyncio.Task[None]) -> None:
         if task.cancelled():
             log.error("on_finish of %s was cancelled: await replies.drain() before the event loop ends", self.name)
         elif error := task.exception():
@@ -352,7 +353,7 @@ class Draft:
         if is_over_quota:
             await until_closed(connection, name)
 
-    def _on_done(self, model: RunningModel | None, task: asyncio.Task[EndState]) -> None:
+    def _on_done(self, model: RunningModel | None, task: asyncio.Task[None]) -> None:
         if task.cancelled():
             self.abandon()
         elif error := task.exception():
