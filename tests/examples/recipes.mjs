@@ -326,6 +326,8 @@ test("AG-UI's own client accepts a stop while subagents run", async () => {
   const started = (subagentRunId) => ({ type: "SUBAGENT_STARTED", subagentRunId, name: "researcher" })
   const events = [
     { type: "RUN_STARTED", threadId: "t", runId: "r" },
+    { type: "STEP_STARTED", stepName: "plan", subagentRunId: null },
+    { type: "STEP_FINISHED", stepName: "plan" },
     { type: "STEP_STARTED", stepName: "think" },
     ...["done", "failed", "running"].map(started),
     { type: "STEP_STARTED", stepName: "think", subagentRunId: "done" },
@@ -347,7 +349,7 @@ print('sent:', json.dumps([*(sent for event in json.loads(os.environ['EVENTS']) 
   assert.deepEqual(ends, ["failed", "running", "cancelled"])
 })
 
-test("AG-UI's page gives up on a run that never gets further", async () => {
+test("AG-UI's page gives up on a run that its client refuses", async () => {
   const agent = agentFor([{ type: "RUN_STARTED", threadId: "t", runId: "r" }, { type: "STEP_FINISHED", stepName: "unknown" }])
   await assert.rejects(runToEnd(agent), /was not started/)
 })

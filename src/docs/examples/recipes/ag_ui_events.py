@@ -35,7 +35,7 @@ class Run:
         if event["type"] == "RUN_STARTED":
             self._has_started = True
         for start, (ends, fields) in ENDS.items():
-            end = {"type": ends[0]} | {field: event[field] for field in fields if field in event}
+            end = {"type": ends[0]} | {field: event[field] for field in fields if event.get(field) is not None}
             if end["type"] == "SUBAGENT_ERROR":
                 end["message"] = "The run was stopped."
             if event["type"] == start:
