@@ -15,7 +15,7 @@ use crate::paths::scratch;
 use crate::ports::Ports;
 use crate::process::{Process, Signal, program};
 use crate::requests::http;
-use crate::server::show_log;
+use crate::server::{show_log, wait_until_ready};
 use crate::wait::{PATIENCE, eventually};
 
 /// Number of nodes.
@@ -268,6 +268,12 @@ impl Cluster {
 
     pub fn wait_until_settled(&self) {
         wait_until_settled(&self.admin_urls());
+    }
+
+    /// Waits until a recovery has ended, and every node has learned of that. Until then, a node refuses clients.
+    pub fn wait_until_recovered(&self) {
+        self.wait_until_settled();
+        self.admin_urls().iter().for_each(|url| wait_until_ready(url));
     }
 
     /// Checks that all replicas of every group have the same state. All nodes must be running.
