@@ -187,6 +187,27 @@ await describe("events", () => {
     assert.deepEqual(await resumed, [1, { state: "complete" }])
   })
 
+  test("an outage does not use up a resume's wait for its reply", async () => {
+    const [name, client] = [newName(), new Weir({ nodes, token })]
+    let looks = 0
+    client.head = async () => {
+      if (++looks === 1) await new Promise((resolve) => setTimeout(resolve, 10_000))
+      else await weir.replies.begin(name, model(1), PATIENT)
+      return weir.head(name)
+    }
+    assert.deepEqual(await dataSentBy(client.replies.resume(name)), [1, { state: "complete" }])
+  })
+
+  test("write throws the error of its save, and logs that of its model", async () => {
+    const [name, logged, { error: log }] = [newName(), [], console]
+    const failing = (message) => () => Promise.reject(new Error(message))
+    await weir.replies.reserve(name, PATIENT)
+    console.error = ({ message }) => logged.push(message)
+    const written = weir.replies.write(name, failing("model"), { onFinish: failing("save") })
+    await assert.rejects(written.finally(() => (console.error = log)), { message: "save" })
+    assert.ok(logged.includes("model"))
+  })
+
   test("a stop reaches an unstored reply in its own process at once, and in another when Weir is back", async () => {
     for (const isOwn of [true, false]) {
       const [{ client, cut, mend }, name] = [breakable(), newName()]

@@ -8,6 +8,7 @@ import json
 import re
 import sys
 import threading
+import time
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
@@ -572,6 +573,24 @@ class Races(EventCase):
         wait_until(lambda: len(asked) > 1, "a second look")
         self.begin(weir, 1)
         self.assertEqual(data_of(resumed.result()), [1, COMPLETE])
+
+    def test_outage_does_not_use_up_the_wait_of_a_resume_for_its_reply(self):
+        def rule(_):
+            asked.append(True)
+            if len(asked) == 1:
+                time.sleep(1)
+            elif len(asked) == 2:
+                self.begin(weir, 1)
+
+        asked = []
+        client = self.enterContext(Weir(self.enterContext(Gateway(NODES[0], rule)).url, **UNHURRIED))
+        with mock.patch("weir_client._replies.resume.BEGIN_WAIT_SECONDS", 1):
+            self.assertEqual(data_of(client.replies.resume(self.name)), [1, COMPLETE])
+
+    def test_write_raises_the_error_of_its_save_and_logs_that_of_its_model(self):
+        with self.assertLogs("weir_client", "ERROR") as logs, self.assertRaises(TypeError):
+            weir.replies.write(reserved(self.name), lambda: blocking_model(1, LookupError()), on_finish=int)
+        self.assertIsInstance(logs.records[0].exc_info[1], LookupError)
 
     def test_stop_reaches_an_unstored_reply_in_its_own_process_at_once_and_in_another_when_weir_is_back(self):
         gate = threading.Event()

@@ -9,7 +9,7 @@ from .._connection import checked
 from .._django import release_if_in_async_view
 from .._streams import Batch
 from .._tasks import is_being_cancelled, start_task
-from .backend import Backend, OnError
+from .backend import Backend, call, report
 from .claim import ClaimOptions, fail_unclaimed, reserve
 from .draft import Draft, DraftOptions, Outcome, detached
 from .events import EVENTS, UNSTORED, EventCopier, EventReader, EventView
@@ -69,7 +69,7 @@ class AsyncReplies:
         """
         check_generate(generate)
         errors: list[Exception] = []
-        draft = worker_draft(self._backend, name, options, errors.append)
+        draft = worker_draft(self._backend, name, options, errors)
         return await write(draft, partial(start_model, generate), errors)
 
     async def resume(self, name: str | None, **options: Unpack[ResumeReplyOptions]) -> Response:
@@ -138,9 +138,18 @@ def finisher(name: str, options: WriteReplyOptions) -> Callable[[Outcome], objec
     return finish
 
 
-def worker_draft(backend: Backend, name: str, options: WriteReplyOptions, on_error: OnError) -> Draft:
-    on_finish = finisher(name, checked(options, WriteReplyOptions))
-    return Draft(backend, EVENTS, DraftOptions(name=name, is_reserved=True, on_finish=on_finish, on_error=on_error))
+def worker_draft(backend: Backend, name: str, options: WriteReplyOptions, errors: list[Exception]) -> Draft:
+    finish = finisher(name, checked(options, WriteReplyOptions))
+    save = partial(with_priority, finish, errors) if finish else None
+    return Draft(backend, EVENTS, DraftOptions(name=name, is_reserved=True, on_finish=save, on_error=errors.append))
+
+
+async def with_priority(save: Callable[[Outcome], object], errors: list[Exception], outcome: Outcome) -> None:
+    """Puts the error of a save before all others, as a queue must see it to repeat the job."""
+    try:
+        await call(save, outcome)
+    except Exception as error:  # noqa: BLE001 (`write` raises it)
+        errors.insert(0, error)
 
 
 async def write(draft: Draft, model: StartModel, errors: list[Exception]) -> EndState:
@@ -156,6 +165,8 @@ async def write(draft: Draft, model: StartModel, errors: list[Exception]) -> End
         # Otherwise the client has disconnected.
         if is_being_cancelled():
             raise
+    for error in errors[1:]:
+        await report(error, on_error=None)
     if errors:
         raise errors[0]
     return draft.require_end()

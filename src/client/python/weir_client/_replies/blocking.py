@@ -84,7 +84,7 @@ class Replies:
             raise ValueError("call write outside of Django's transaction, as on_finish has a connection of its own")
         runner, replies = self._of_process()
         errors: list[Exception] = []
-        draft = worker_draft(replies._backend, name, in_threads(options), errors.append)
+        draft = worker_draft(replies._backend, name, in_threads(options), errors)
         model = ThreadModel(runner, generate, self)
         tasks: list[asyncio.Task[EndState]] = []
 

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import time
 from functools import partial
 
 from .._connection import Connection
@@ -53,10 +52,11 @@ async def resume(backend: Backend, name: str | None, options: ResumeReplyOptions
 
 
 async def await_stream(connection: Connection, name: str, seconds: float) -> StreamInfo | None:
-    """Returns nothing if the stream does not exist after so long."""
-    deadline = time.monotonic() + seconds
+    """Returns nothing if the stream does not exist after so long. Only the pauses count, as an outage delays the reply's create too."""
+    seconds_left = seconds
     pause = MIN_POLL_SECONDS
-    while not (stream := await head(connection, name)) and time.monotonic() + pause <= deadline:
+    while not (stream := await head(connection, name)) and pause <= seconds_left:
         await asyncio.sleep(pause)
+        seconds_left -= pause
         pause = min(2 * pause, MAX_POLL_SECONDS)
     return stream

@@ -56,9 +56,11 @@ export class Replies {
   async write<Event>(name: string, generate: Generate<Event>, options: WriteReplyOptions<Event> = {}): Promise<EndState> {
     checkGenerate(generate)
     const errors: unknown[] = []
-    const onFinish = finisher(name, checked(options))
+    const finish = finisher(name, checked(options))
+    const onFinish = finish && withPriority(finish, errors)
     const draft = await Draft.begin(this.#weir, EVENTS, { name, isReserved: true, onFinish, onError: (error) => errors.push(error) })
     const state = await draft.run(() => abortable(copy(generate, draft), draft.signal))
+    for (const error of errors.slice(1)) console.error(error)
     if (errors.length > 0) throw errors[0]
     return state
   }
@@ -117,6 +119,17 @@ async function copy(generate: Generate, draft: Draft<unknown>): Promise<void> {
 
 function finisher<Event>(name: string, { onFinish }: WriteReplyOptions<Event>): ((outcome: Outcome<unknown>) => unknown) | undefined {
   return onFinish && (({ batch, state, isStored }) => onFinish({ events: replyOf<Event>(name, batch).events, state, isStored }))
+}
+
+/** Puts the error of a save before all others, as a queue must see it to repeat the job. */
+function withPriority(save: (outcome: Outcome<unknown>) => unknown, errors: unknown[]): (outcome: Outcome<unknown>) => Promise<void> {
+  return async (outcome) => {
+    try {
+      await save(outcome)
+    } catch (error) {
+      errors.unshift(error)
+    }
+  }
 }
 
 function replyOf<Event>(name: string, batch: ReplyBatch<unknown>): Reply<Event> {

@@ -38,12 +38,13 @@ export async function resume(weir: Weir, name: string | null | undefined, option
   return page.response
 }
 
-/** Returns nothing if the stream does not exist after so long. */
+/** Returns nothing if the stream does not exist after so long. Only the pauses count, as an outage delays the reply's create too. */
 async function awaitStream(weir: Weir, name: string, waitMs: number, signal: AbortSignal | undefined): Promise<StreamInfo | undefined> {
-  const deadline = performance.now() + waitMs
+  let leftMs = waitMs
   for (let pauseMs = MIN_POLL_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_POLL_MS)) {
     const stream = await weir.head(name, { signal })
-    if (stream || performance.now() + pauseMs > deadline) return stream
+    if (stream || pauseMs > leftMs) return stream
     await sleep(pauseMs, signal)
+    leftMs -= pauseMs
   }
 }
