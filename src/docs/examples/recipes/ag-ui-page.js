@@ -7,8 +7,11 @@ export async function runToEnd(agent, parameters = {}, subscriber = {}, silenceM
   let hasEnded = false
   let failures = 0
   let connectedAt
+  let received = 0
+  let mostReceived = 0
   const onEvent = (details) => {
     connectedAt ??= Date.now()
+    received++
     hasEnded ||= ["RUN_FINISHED", "RUN_ERROR"].includes(details.event.type)
     return subscriber.onEvent?.(details)
   }
@@ -22,9 +25,12 @@ export async function runToEnd(agent, parameters = {}, subscriber = {}, silenceM
     // A proxy sends 502 and 504 also if the backend has got the question. Any other status refuses it.
     if (!forwardedProps?.reconnect && error?.status && ![502, 504].includes(error.status)) throw error
     forwardedProps = { ...forwardedProps, reconnect: true }
-    // Events alone are no success: a run that the client refuses brings the same ones each time, and fails at once.
-    if (connectedAt && Date.now() - connectedAt > 5000) failures = 0
+    // A run that the client refuses brings the same events each time, and fails at once. Any other connection is a success.
+    const hasLasted = connectedAt && Date.now() - connectedAt > 5000
+    if (hasLasted || received > mostReceived) failures = 0
+    mostReceived = Math.max(mostReceived, received)
     connectedAt = undefined
+    received = 0
     if (++failures === 10) throw error ?? new Error("The backend cannot be reached.")
     await new Promise((resolve) => setTimeout(resolve, 1000))
     // The run comes from its beginning, with all of its messages and of its changes to the state.
