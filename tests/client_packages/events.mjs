@@ -198,6 +198,14 @@ await describe("events", () => {
     assert.deepEqual(await dataSentBy(client.replies.resume(name)), [1, { state: "complete" }])
   })
 
+  test("slow requests count against a resume's wait", async () => {
+    const client = new Weir({ nodes, token })
+    let looks = 0
+    client.head = () => new Promise((resolve) => setTimeout(() => resolve(void looks++), 1100))
+    assert.deepEqual(await dataSentBy(client.replies.resume(newName())), [{ state: "interrupted" }])
+    assert.equal(looks, 7)
+  })
+
   test("write throws the error of its save, and logs that of its model", async () => {
     const [name, logged, { error: log }] = [newName(), [], console]
     const failing = (message) => () => Promise.reject(new Error(message))

@@ -578,14 +578,20 @@ class Races(EventCase):
         def rule(_):
             asked.append(True)
             if len(asked) == 1:
-                time.sleep(1)
+                time.sleep(2)
             elif len(asked) == 2:
                 self.begin(weir, 1)
 
         asked = []
         client = self.enterContext(Weir(self.enterContext(Gateway(NODES[0], rule)).url, **UNHURRIED))
-        with mock.patch("weir_client._replies.resume.BEGIN_WAIT_SECONDS", 1):
+        with mock.patch("weir_client._replies.resume.BEGIN_WAIT_SECONDS", 2):
             self.assertEqual(data_of(client.replies.resume(self.name)), [1, COMPLETE])
+
+    def test_slow_requests_count_against_the_wait_of_a_resume(self):
+        head = mock.AsyncMock(side_effect=lambda *_: time.sleep(1))
+        with mock.patch.multiple("weir_client._replies.resume", BEGIN_WAIT_SECONDS=2, head=head):
+            self.assertEqual(data_of(self.client().replies.resume(self.name)), [INTERRUPTED])
+        self.assertEqual(head.await_count, 2)
 
     def test_write_raises_the_error_of_its_save_and_logs_that_of_its_model(self):
         with self.assertLogs("weir_client", "ERROR") as logs, self.assertRaises(TypeError):

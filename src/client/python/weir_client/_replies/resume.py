@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import time
 from functools import partial
 
 from .._connection import Connection
@@ -20,6 +21,8 @@ BAD_EVENT_ID = b"Last-Event-ID is not the id of an event of a reply.\n"
 BEGIN_WAIT_SECONDS = 10
 MIN_POLL_SECONDS = 0.05
 MAX_POLL_SECONDS = 1
+# A request counts against the wait for at most this long, as an outage delays the reply's create too.
+MAX_COUNTED_SECONDS = 1
 
 
 async def resume(backend: Backend, name: str | None, options: ResumeReplyOptions) -> Response:
@@ -52,11 +55,15 @@ async def resume(backend: Backend, name: str | None, options: ResumeReplyOptions
 
 
 async def await_stream(connection: Connection, name: str, seconds: float) -> StreamInfo | None:
-    """Returns nothing if the stream does not exist after so long. Only the pauses count, as an outage delays the reply's create too."""
+    """Returns nothing if the stream does not exist after so long."""
     seconds_left = seconds
     pause = MIN_POLL_SECONDS
-    while not (stream := await head(connection, name)) and pause <= seconds_left:
+    while True:
+        asked_at = time.monotonic()
+        stream = await head(connection, name)
+        seconds_left -= min(time.monotonic() - asked_at, MAX_COUNTED_SECONDS)
+        if stream or pause > seconds_left:
+            return stream
         await asyncio.sleep(pause)
         seconds_left -= pause
         pause = min(2 * pause, MAX_POLL_SECONDS)
-    return stream

@@ -13,6 +13,8 @@ import { followReply, readStored } from "./stored.ts"
 const BEGIN_WAIT_MS = 10_000
 const MIN_POLL_MS = 50
 const MAX_POLL_MS = 1000
+/** A request counts against the wait for at most this long, as an outage delays the reply's create too. */
+const MAX_COUNTED_MS = 1000
 
 export async function resume(weir: Weir, name: string | null | undefined, options: ResumeReplyOptions): Promise<Response> {
   const { lastEventId, signal } = options
@@ -38,11 +40,13 @@ export async function resume(weir: Weir, name: string | null | undefined, option
   return page.response
 }
 
-/** Returns nothing if the stream does not exist after so long. Only the pauses count, as an outage delays the reply's create too. */
+/** Returns nothing if the stream does not exist after so long. */
 async function awaitStream(weir: Weir, name: string, waitMs: number, signal: AbortSignal | undefined): Promise<StreamInfo | undefined> {
   let leftMs = waitMs
   for (let pauseMs = MIN_POLL_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_POLL_MS)) {
+    const askedAt = performance.now()
     const stream = await weir.head(name, { signal })
+    leftMs -= Math.min(performance.now() - askedAt, MAX_COUNTED_MS)
     if (stream || pauseMs > leftMs) return stream
     await sleep(pauseMs, signal)
     leftMs -= pauseMs
