@@ -57,10 +57,13 @@ test("a failing webhook shows the last response and the next attempt", async (t)
 
 test("a webhook below a root is retried, edited and deleted, and lists its responses", async (t) => {
   const requests = []
-  const port = await serve(t, (request, response) => {
-    requests.push(request)
+  let retried
+  const port = await serve(t, async (request, response) => {
+    const number = requests.push(request)
+    // Otherwise the new wake could fail before the node has described it.
+    await retried
     if (request.url === "/new") response.writeHead(200).end('{"done":true}')
-    else response.writeHead(requests.length === 1 ? 413 : 503).end(MARKUP)
+    else response.writeHead(number === 1 ? 413 : 503).end(MARKUP)
   })
   const webhook = { url: `http://127.0.0.1:${port}/old`, headers: { "X-Old": "secret" } }
   await subscribe(MARKUP, { type: "webhook", pattern: "jobs/*", webhook }, "teams/a/")
@@ -81,7 +84,8 @@ test("a webhook below a root is retried, edited and deleted, and lists its respo
     })
     assert.equal(before.pending_only, shownAsPendingOnly)
     await page.reload()
-    const [response] = await Promise.all([page.waitForResponse("**/update"), button("Retry now").click()])
+    retried = page.waitForResponse("**/update")
+    const [response] = await Promise.all([retried, button("Retry now").click()])
     const after = await response.json()
     assert.ok(after.wake.generation > before.wake.generation)
     assert.deepEqual([after.delivery, after.pending_only], [undefined, undefined])
