@@ -42,8 +42,7 @@ const COUNT_BUCKETS: [f64; 13] = [
 
 /// Starts logging to stderr, as stdout is for the results of commands. Panics are logged in the same format.
 pub(crate) fn start_logs(config: &Config) {
-    let log_filter = config::with_moved_modules(&config.log_filter);
-    let mut directives = config::without_noise(&log_filter);
+    let mut directives = config::without_noise(&config.log_filter);
     if config.access_log == Switch::On {
         directives = format!("{directives},{}=info", weir_http::ACCESS_LOG_TARGET).into();
     }

@@ -17,9 +17,6 @@ use super::replica::LocalReplica;
 use crate::group::state::snapshot::io_error;
 use crate::limits::{HOUSEKEEPING_INTERVAL, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, WRITE_TIMEOUT};
 
-/// Operators name it in `log_filter`, so it does not follow the module's path.
-const LOG_TARGET: &str = "weir_cluster::group::housekeeping";
-
 /// The groups' rounds are staggered over this many start times within an interval.
 const PHASES: u32 = 4;
 
@@ -201,7 +198,7 @@ impl Host {
         local.replica.note_error(error);
         let is_failure = self.is_current(local) && !self.survives_failure(local);
         if is_failure {
-            tracing::error!(target: LOG_TARGET, group = self.id, error = error.to_string(), "{what}");
+            tracing::error!(group = self.id, error = error.to_string(), "{what}");
             self.context.supervisor.failed().send_replace(Some(error.to_string()));
         }
         is_failure

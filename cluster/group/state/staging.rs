@@ -12,9 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use weir_storage::StoreFiles;
 
-/// Operators name it in `log_filter`, so it does not follow the module's path.
-const LOG_TARGET: &str = "weir_cluster::group::staging";
-
 /// The limit on staging files of one replica. Normal operation never reaches it.
 const MAX_FILES: u32 = 4;
 
@@ -100,7 +97,7 @@ impl StagedFile {
 impl Drop for StagedFile {
     fn drop(&mut self) {
         if let Err(error) = remove_if_exists(&*self.staging.files, &self.path) {
-            tracing::warn!(target: LOG_TARGET, path = %self.path.display(), %error, "removing a Raft snapshot file failed");
+            tracing::warn!(path = %self.path.display(), %error, "removing a Raft snapshot file failed");
         }
         let mut used = self.staging.used.lock();
         used.remove(&self.number);

@@ -10,9 +10,6 @@ use crate::group::faults::{AttemptError, not_proposed};
 use crate::group::host::replica::LocalReplica;
 use crate::limits::COMMAND_ATTEMPT_TIMEOUT;
 
-/// Operators name it in `log_filter`, so it does not follow the module's path.
-const LOG_TARGET: &str = "weir_cluster::group::upgrade";
-
 impl Writer {
     /// Switches the group, if the cluster runs a newer version than the group's rules. Must be called before anything
     /// is proposed: an entry that only the new rules know must come after the switch.
@@ -69,7 +66,11 @@ impl Writer {
         };
         match tokio::time::timeout(COMMAND_ATTEMPT_TIMEOUT, write).await {
             Ok(Ok(_)) => {
-                tracing::info!(target: LOG_TARGET, group = self.host.id, version, "the group switched to the cluster's version");
+                tracing::info!(
+                    group = self.host.id,
+                    version,
+                    "the group switched to the cluster's version"
+                );
                 Ok(())
             }
             // The caller's own command was not applied, whatever became of the switch.

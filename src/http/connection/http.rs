@@ -29,9 +29,6 @@ use super::shutdown::ShutdownSignal;
 use super::socket::Socket;
 use super::table::{Connection, Open};
 
-/// Operators name it in `log_filter`, so it does not follow the module's path.
-const LOG_TARGET: &str = "weir_http::connection::serve";
-
 /// The most header fields in an HTTP/1.1 request.
 const MAX_HEADER_FIELDS: usize = 100;
 
@@ -140,16 +137,16 @@ where
         let abort = async move {
             tokio::select! {
                 () = closing(&open.0) => {
-                    tracing::debug!(target: LOG_TARGET, "closed a connection to make room for other connections");
+                    tracing::debug!("closed a connection to make room for other connections");
                 }
-                () = open.0.backlog.stalled(limits.stall_timeout) => tracing::debug!(target: LOG_TARGET, "a client stopped reading"),
+                () = open.0.backlog.stalled(limits.stall_timeout) => tracing::debug!("a client stopped reading"),
             }
             drop(open);
         };
         let connection = drive(Box::pin(connection), self.shutdown.clone(), arrival, abort);
         async move {
             if let Some(Err(error)) = connection.await {
-                tracing::debug!(target: LOG_TARGET, %error, "a connection broke");
+                tracing::debug!(%error, "a connection broke");
             }
         }
     }

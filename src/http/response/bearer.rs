@@ -3,7 +3,7 @@
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue};
 
-/// Operators name it in `log_filter`, so it does not follow the module's path.
+/// The manual names it for `log_filter`, so it does not follow the module's path.
 const LOG_TARGET: &str = "weir_http::bearer";
 
 /// Proxies refuse responses with large headers.

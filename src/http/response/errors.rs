@@ -16,9 +16,6 @@ use super::body_error::BodyError;
 use super::problem::{Code, Problem, Subject};
 use super::reason::Reason;
 
-/// Operators name it in `log_filter`, so it does not follow the module's path.
-const LOG_TARGET: &str = "weir_http::refusal";
-
 const NOT_FOUND_DETAIL: &str = "was never created, was deleted, or has expired";
 const GONE_DETAIL: &str = "was deleted, and its data is kept only for its forks";
 const FULL_DETAIL: &str = "has no room for this append";
@@ -141,7 +138,7 @@ impl From<StreamFault> for Problem {
                 .because(limit.into())
                 .with_text("retry-after", &retry_after_seconds),
             StreamFault::Damaged { cause, from, resume } => {
-                tracing::debug!(target: LOG_TARGET, %cause, "a read found no intact copy");
+                tracing::debug!(%cause, "a read found no intact copy");
                 let from = from.map(|from| format!(" from offset {from}")).unwrap_or_default();
                 let resume = resume.map(|at| format!("; the next intact message is at offset {at}"));
                 let resume = resume.unwrap_or_default();
@@ -151,7 +148,7 @@ impl From<StreamFault> for Problem {
                 )
             }
             StreamFault::Storage(cause) => {
-                tracing::error!(target: LOG_TARGET, %cause, "the storage failed");
+                tracing::error!(%cause, "the storage failed");
                 Self::new(Code::Internal, "the storage failed; see the server's log")
             }
         }

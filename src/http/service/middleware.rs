@@ -14,9 +14,6 @@ use crate::request::route::{Route, STREAM_METHODS};
 use crate::response::problem::{Code, Problem};
 use crate::response::{self, chunks, cors};
 
-/// Operators name it in `log_filter`, so it does not follow the module's path.
-const LOG_TARGET: &str = "weir_http::middleware";
-
 /// The longest request target (path and query), in bytes. It has room for two names of the largest size, in `prefix`
 /// and `after`, with every byte percent-encoded.
 const MAX_TARGET_BYTES: usize = 8 * 1024;
@@ -59,7 +56,6 @@ pub(super) async fn pass(front_end: &FrontEnd, call: &mut Call) -> Response {
             .insert(CONNECTION, HeaderValue::from_static("close"));
     }
     tracing::debug!(
-        target: LOG_TARGET,
         operation = operation.label(),
         status = status.as_u16(),
         elapsed = ?started.elapsed(),

@@ -65,13 +65,7 @@ fn directive(text: &str) -> Option<String> {
     let (package, inside) = module.split_at(module.find("::").unwrap_or(module.len()));
     // As in Rust's paths, which log lines use.
     let package = package.trim_end().to_ascii_lowercase().replace('-', "_");
-    // `weir::run` is the earlier name of `weir_server::run`.
-    let package = if package == "weir" && !inside.is_empty() {
-        "weir_server"
-    } else {
-        &package
-    };
-    is_package(package).then(|| format!("{package}{inside}{rest}"))
+    is_package(&package).then(|| format!("{package}{inside}{rest}"))
 }
 
 fn is_package(name: &str) -> bool {
@@ -81,52 +75,6 @@ fn is_package(name: &str) -> bool {
         None if NOT_CRATES.contains(&name) || LEVELS.contains(&name) => false,
         None => !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'),
     }
-}
-
-/// Modules that log, and have moved since a release: the earlier name, and the present one.
-const MOVED: &[(&str, &str)] = &[
-    (
-        "weir_cluster::control::first_election",
-        "weir_cluster::replicas::first_election",
-    ),
-    ("weir_cluster::control::rejoin", "weir_cluster::node::readmit"),
-    (
-        "weir_cluster::control::replica_manager",
-        "weir_cluster::replicas::manager",
-    ),
-    ("weir_cluster::disk_space", "weir_cluster::disk::space"),
-    (
-        "weir_cluster::failure_detector",
-        "weir_cluster::control::failure_detector",
-    ),
-    ("weir_cluster::health::verdict", "weir_cluster::health::diagnosis"),
-    ("weir_cluster::peer", "weir_consensus::peer"),
-    ("weir_cluster::raft", "weir_consensus::raft"),
-    ("weir_storage::file", "weir_storage::backends::file"),
-    ("weir_storage::redb", "weir_storage::backends::redb"),
-];
-
-/// Copies each directive that covers the earlier name of a [`MOVED`] module to the present name. A directive for a former parent
-/// module is not copied if another directive covers only the present name.
-pub(crate) fn with_moved_modules(log_filter: &str) -> String {
-    let split = log_filter.split(',');
-    let mut directives = Vec::from_iter(split.filter_map(|text| Some(text.split_at(text.find(['=', '['])?))));
-    // Of two directives for one module, the last one counts. That must be the more specific one.
-    directives.sort_by_key(|(module, _)| module.len());
-    let mut filter = log_filter.to_owned();
-    for (earlier, present) in MOVED {
-        let has_present_directive = directives
-            .iter()
-            .any(|(module, _)| present.starts_with(module) && !earlier.starts_with(module));
-        for (module, rest) in directives.iter().filter(|(module, _)| !module.is_empty()) {
-            if let Some(inside) = module.strip_prefix(earlier) {
-                filter = format!("{filter},{present}{inside}{rest}");
-            } else if !has_present_directive && earlier.starts_with(module) {
-                filter = format!("{filter},{present}{rest}");
-            }
-        }
-    }
-    filter
 }
 
 /// Libraries that log routine events, with the level that leaves those out: openraft has several lines for every election,
@@ -168,7 +116,6 @@ mod tests {
             ("weir_http[span{a=1}]=debug,off", "weir_http[span{a=1}]=debug,off"),
             ("weir=debug,serde=off", "weir=debug,serde=off"),
             ("serde=debug", "serde=debug"),
-            ("weir::run=debug", "weir_server::run=debug"),
             ("[span]=trace", "[span]=trace"),
         ] {
             assert_eq!(read(text).as_deref(), Some(expected), "{text}");
@@ -185,32 +132,6 @@ mod tests {
         ] {
             assert_eq!(read(text), None, "{text}");
         }
-    }
-
-    #[test]
-    fn directives_follow_moved_module() {
-        for (filter, expected) in [
-            ("info,weir_http=debug", None),
-            ("weir_cluster=debug", Some("weir_consensus::raft=debug")),
-            (
-                "weir_cluster::raft::serve=trace",
-                Some("weir_consensus::raft::serve=trace"),
-            ),
-            (
-                "weir_cluster::raft=off,weir_cluster=debug",
-                Some("weir_consensus::raft=off"),
-            ),
-            ("weir_cluster::peer=debug", None),
-            ("weir_cluster=debug,weir_consensus=trace", None),
-        ] {
-            let followed = with_moved_modules(filter);
-            assert!(followed.starts_with(filter) && EnvFilter::try_new(&followed).is_ok());
-            let last = followed
-                .split(',')
-                .rfind(|text| text.starts_with("weir_consensus::raft"));
-            assert_eq!(last, expected, "{filter}");
-        }
-        assert!(with_moved_modules("weir_storage::redb=off").ends_with(",weir_storage::backends::redb=off"));
     }
 
     #[test]

@@ -46,7 +46,7 @@ pub(crate) use advertise::Advertised;
 pub use advertise::{Bound, Unreachable};
 pub use flags::ConfigArgs;
 pub use layers::{ConfigError, Setting, Settings, Source};
-pub(crate) use log_filter::{with_moved_modules, without_noise};
+pub(crate) use log_filter::without_noise;
 pub use memory_limit::memory_limit;
 pub use print::{to_json, to_toml};
 pub use units::{bytes, duration};

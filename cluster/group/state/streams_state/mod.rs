@@ -42,9 +42,6 @@ use crate::group::clock::Stamp;
 use crate::group::trace::Commits;
 use crate::time::ClusterTime;
 
-/// Operators name it in `log_filter`, so it does not follow the module's path.
-const LOG_TARGET: &str = "weir_cluster::group::streams_state";
-
 /// The result of an entry: one reply for each of its proposals. `None` if the reply is lost, or no caller waits for it.
 pub(crate) type Replies = Vec<Option<Reply>>;
 
@@ -306,9 +303,9 @@ impl ReplicatedState for StreamsState {
             .map_or(Ok(true), |store| store.has_room(bytes))
             .map_err(io_error)?;
         match (self.is_waiting_for_space.swap(!has_room, Ordering::Relaxed), has_room) {
-            (false, false) => tracing::warn!(target: LOG_TARGET, "committed entries are waiting for disk space"),
+            (false, false) => tracing::warn!("committed entries are waiting for disk space"),
             (true, true) => {
-                tracing::info!(target: LOG_TARGET, "disk space is available again, and committed entries are applied")
+                tracing::info!("disk space is available again, and committed entries are applied")
             }
             _ => {}
         }

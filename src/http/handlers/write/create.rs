@@ -23,9 +23,6 @@ use crate::response;
 use crate::response::problem::{Code, Problem};
 use crate::state::{App, bodies};
 
-/// Operators name it in `log_filter`, so it does not follow the module's path.
-const LOG_TARGET: &str = "weir_http::create";
-
 pub(crate) async fn handle(app: &App, parts: &Parts, body: Body) -> Response {
     let mut body = Incoming::new(parts, body);
     match create(app, parts, &mut body).await {
@@ -45,7 +42,6 @@ async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
     let created = created.map_err(|problem| problem.about(&name))?;
     if created.result.status == CreateStreamResult::Created && name.as_str().contains("/__ds/subscriptions/") {
         tracing::warn!(
-            target: LOG_TARGET,
             stream = %name,
             "created a stream, not a subscription: the application's base URL must end with {STREAM_ROOT}, or with one of stream_roots"
         );

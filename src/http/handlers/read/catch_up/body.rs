@@ -17,9 +17,6 @@ use crate::admission::permit::ResponsePermit;
 use crate::response::chunks;
 use crate::state::App;
 
-/// Operators name it in `log_filter`, so it does not follow the module's path.
-const LOG_TARGET: &str = "weir_http::catch_up::body";
-
 /// The pause before a response tries again to get memory for a chunk, or to read it.
 const CHUNK_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -85,7 +82,7 @@ pub(super) fn streamed(
     let pieces = stream::try_unfold(sender, |mut sender| async move {
         let pulled = sender.pull().await;
         if let Err(error) = &pulled {
-            tracing::warn!(target: LOG_TARGET, %error, stream = %sender.name, offset = %sender.position, "aborting a catch-up response");
+            tracing::warn!(%error, stream = %sender.name, offset = %sender.position, "aborting a catch-up response");
         }
         pulled.map(|piece| piece.map(|piece| (piece, sender)))
     });
