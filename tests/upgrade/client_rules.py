@@ -77,7 +77,7 @@ class Rules(unittest.TestCase):
                 items = {name: case[side].replace("X", name) for name, case in cases.items()}
                 versions.append(describe(Path(home), items))
         before, after = versions
-        report = "\n".join(listing.breaks(listing.parse(listing.render(before)), after))
+        report = "\n".join(each.description for each in listing.breaks(listing.parse(listing.render(before)), after))
         for name in cases:
             with self.subTest(name):
                 self.assertEqual(name in report, name.startswith("breaks"), report)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What programs that were written against the released client packages rely on: clients.txt has it item by item.
 
-`clients.py check` fails for each change that can break such a program; additions are fine.
+`clients.py check` fails for each change that can break such a program, unless the changelog names it. Additions are fine.
 `clients.py make` writes the file anew: for a release, never to make the check pass."""
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import changelog
 import listing
 import python_items
 from listing import Parts
@@ -50,11 +51,10 @@ def main() -> int:
         FILE.write_text("\n".join([HEADING, *listing.render(found)]) + "\n")
         return 0
     released = listing.parse(FILE.read_text().splitlines())
-    broken = list(listing.breaks(released, found))
-    if broken:
-        print(f"incompatible changes to {len(broken)} items of {FILE.name}:", *broken, sep="\n", file=sys.stderr)
+    if complaint := changelog.complaint(FILE, listing.breaks(released, found)):
+        print(complaint, file=sys.stderr)
         return 1
-    print(f"all {len(released)} items of {FILE.name} are compatible")
+    print(f"all {len(released)} items of {FILE.name} are compatible, or the changelog names them")
     return 0
 
 

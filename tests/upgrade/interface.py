@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """What programs, scripts and dashboards that were written against an older Weir rely on: interface.txt has it line by line.
 
-`interface.py check --weir PROGRAM` asks a program for all of it and fails for all that is gone; what is new is fine.
+`interface.py check --weir PROGRAM` asks a program for all of it and fails for all that is gone, unless the changelog names
+it. What is new is fine.
 `interface.py make --weir PROGRAM` writes the file anew: for a release, never to make a test pass."""
 
 from __future__ import annotations
@@ -20,10 +21,12 @@ from weir_kit import Failure, Node, cluster_of, free_addresses, running, settle
 from weir_kit.bucket import serving
 
 import answers
+import changelog
 import commands
 import tier
 import tokens
 import version6
+from changelog import Break
 from directories import NODES, RECORDINGS, servers
 from listing import Parts, grouped, parse, render
 
@@ -107,7 +110,7 @@ def printed(node: Node) -> Iterator[commands.Item]:
 def make(weir: Path, home: Path) -> None:
     """Writes the file: each thing on a line, its parts behind it, indented."""
     text = [
-        "# See interface.py. What is gone from here breaks somebody's program; things and parts are only ever added."
+        "# See interface.py. What is gone from here breaks somebody's program, and must be named in the changelog."
     ]
     for name, source, items in sections(weir, home):
         text += ["", f"[{name}]", f"# {source}"]
@@ -124,17 +127,20 @@ def recorded() -> dict[str, Parts]:
 def check(weir: Path, home: Path) -> None:
     """Compares."""
     known = recorded()
-    gone: list[str] = []
+    breaks: list[Break] = []
     for name, _, items in sections(weir, home):
         found = grouped(items)
         for thing, parts in known.pop(name, {}).items():
-            missing = parts - found.get(thing, set())
-            if missing:
-                there = " | ".join(sorted(found.get(thing, set()) - parts)) or "nothing"
-                gone.append(f"{name}: {thing}\n    lacks {' | '.join(sorted(missing))}\n    new is {there}")
-    gone += [f"{name}: nobody looks for it any more" for name in known]
-    if gone:
-        raise Failure("\n".join([f"what {FILE.name} has is gone:", *gone]))
+            if thing not in found:
+                breaks.append(Break([thing], f"{name}: {thing} is gone"))
+            elif missing := sorted(parts - found[thing]):
+                new = " | ".join(sorted(found[thing] - parts)) or "nothing"
+                description = f"{name}: {thing}\n    lacks {' | '.join(missing)}\n    new is {new}"
+                breaks.append(Break([thing, *missing], description))
+    if known:
+        raise Failure(f"nothing looks for these sections of {FILE.name}: {', '.join(known)}")
+    if complaint := changelog.complaint(FILE, breaks):
+        raise Failure(complaint)
 
 
 def main() -> int:

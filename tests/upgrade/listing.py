@@ -1,9 +1,11 @@
-"""The format of interface.txt, api.txt and clients.txt: each thing on a line, and its parts below it, indented."""
+"""The format of interface.txt and clients.txt: each thing on a line, and its parts below it, indented."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+
+from changelog import Break
 
 WIDTH = 120
 REQUIRES = "requires "
@@ -44,13 +46,16 @@ def parse(lines: Iterable[str]) -> Parts:
     return things
 
 
-def breaks(released: Parts, found: Parts) -> Iterator[str]:
-    """Describes each item of an API that has lost a fact, or requires more."""
+def breaks(released: Parts, found: Parts) -> Iterator[Break]:
+    """Describes each item of an API that has lost a fact, or requires more. One that is gone stands for its members."""
+    gone = released.keys() - found.keys()
     for path, facts in released.items():
-        if path not in found:
-            yield f"{path} is gone"
+        if path in gone:
+            if not any(path.startswith((f"{owner}.", f"{owner}(", f"{owner}<")) for owner in gone):
+                yield Break([path], f"{path} is gone")
             continue
         new = sorted(found[path] - facts)
         lost = sorted(fact for fact in facts - found[path] if not fact.startswith(REQUIRES))
         if lost or any(fact.startswith(REQUIRES) for fact in new):
-            yield "\n    ".join([path, *(f"- {fact}" for fact in lost), *(f"+ {fact}" for fact in new)])
+            lines = [path, *(f"- {fact}" for fact in lost), *(f"+ {fact}" for fact in new)]
+            yield Break([path], "\n    ".join(lines))
