@@ -59,7 +59,7 @@ pub use observe::{ACCESS_LOG_TARGET, Observed, Observer, note_login};
 pub use request::roots::{Roots, RootsError};
 pub use response::bearer::{Challenge, bearer_token};
 pub use response::caching::CacheControl;
-pub use response::compat::Compat;
+pub use response::reference::Compat;
 pub use service::front_end::FrontEnd;
 pub use service::serve_clients;
 pub use settings::{ResponseLimit, Settings, SettingsError};

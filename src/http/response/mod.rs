@@ -11,20 +11,20 @@
 //! | `caching` | what caches may do with a response |
 //! | `cors` | pages of other origins |
 //! | `chunks` | sending stored bytes without copying them |
-//! | `compat` | what `--compat reference` changes in readers' bytes |
+//! | `reference` | what `--compat reference` changes in readers' bytes |
 //! | `compression` | which types compress well, and the compressors |
 
 pub(crate) mod bearer;
 pub(crate) mod body_error;
 pub(crate) mod caching;
 pub(crate) mod chunks;
-pub(crate) mod compat;
 pub(crate) mod compression;
 pub(crate) mod cors;
 pub(crate) mod envelope;
 pub(crate) mod errors;
 pub(crate) mod problem;
 pub(crate) mod reason;
+pub(crate) mod reference;
 pub(crate) mod reserved;
 
 use std::cell::RefCell;
@@ -38,7 +38,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use weir_protocol::{ContentType, Described, ETag, Incarnation, Offset, ReadResult, headers};
 
 use self::caching::{Caching, Range};
-use self::compat::Compat;
+use self::reference::Compat;
 
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 

@@ -26,7 +26,7 @@ use crate::observe::metrics::{self, Operation};
 use crate::request::alias;
 use crate::request::roots::Roots;
 use crate::request::route::Route;
-use crate::response::compat::Compat;
+use crate::response::reference::Compat;
 use crate::settings::{ResponseLimit, Settings};
 use crate::state::Common;
 

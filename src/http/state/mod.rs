@@ -40,8 +40,8 @@ use crate::connection::shutdown::ShutdownSignal;
 use crate::observe::metrics::RequestMetrics;
 use crate::request::public_url::{PublicUrl, absolute_url};
 use crate::request::roots::Roots;
-use crate::response::compat::Compat;
 use crate::response::cors::Cors;
+use crate::response::reference::Compat;
 use crate::settings::{ResponseLimit, Settings};
 
 /// The state of one request: its client, the streams that its login may access, and the state shared by all requests.

@@ -23,7 +23,7 @@ use weir_protocol::{Consistency, Described, Incarnation, Offset, Read, ReadFailu
 
 use super::text;
 use crate::admission::permit::ResponsePermit;
-use crate::response::compat::Compat;
+use crate::response::reference::Compat;
 
 /// How often a client tries a shared read that was beyond another client's share.
 const SHARED_READ_ATTEMPTS: usize = 3;

@@ -5,8 +5,8 @@ use weir_protocol::{Consistency, ContentType, ReadFailure, ReadResult, StreamFau
 use super::incarnation_reader::{IncarnationReader, RECREATED, offset};
 use crate::handlers::read::query::ReadRequest;
 use crate::handlers::read::tail::TailEnd;
-use crate::response::compat::Compat;
 use crate::response::problem::Problem;
+use crate::response::reference::Compat;
 use crate::settings::ResponseLimit;
 use crate::state::App;
 
