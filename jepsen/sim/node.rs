@@ -219,8 +219,8 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
     let (_trigger, shutdown) = ShutdownSignal::new();
     node.post_webhooks_by(Arc::clone(&machine.poster) as Arc<dyn Transport>);
     node.probe().delay_subscription_commands(crate::window::delay);
-    let front_end = FrontEnd::new(node.streams(), node.clock(), settings, shutdown);
-    let front_end = front_end.with_subscriptions(node.subscriptions());
+    let front_end = FrontEnd::new(node.stream_api(), node.clock(), settings, shutdown);
+    let front_end = front_end.with_subscriptions(node.admin().subscription_api());
     trace::line(&format!("n{} is open", machine.number));
     Ok(tokio::select! {
         failure = node.failed() => match node.wants_restart() {

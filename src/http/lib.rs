@@ -6,7 +6,6 @@
 //!
 //! | layer | module | contents |
 //! |---|---|---|
-//! | 8 | `compat` | released items that the product itself does not use |
 //! | 8 | `parsers` | access to the parsers, for their properties |
 //! | 7 | `service` | the steps of every request, and bulk requests |
 //! | 6 | `handlers` | the operations |
@@ -32,7 +31,6 @@
 
 mod admission;
 mod authentication;
-mod compat;
 mod connection;
 mod handlers;
 mod observe;
@@ -47,13 +45,11 @@ mod state;
 pub use admission::refusals::Refused;
 pub use authentication::login::{Logins, Policies};
 pub use authentication::token_lease::TokenLease;
-pub use compat::page as subscription_page;
 pub use connection::drain::{Drain, Drained, ResponseFuture as DrainedFuture};
 pub use connection::http::{ConnectionLimits, STALL_TIMEOUT};
 pub use connection::proxies::{TrustedProxies, TrustedProxiesError};
 pub use connection::serve::serve;
 pub use connection::shutdown::{ShutdownSignal, Trigger};
-#[doc(hidden)]
 pub use handlers::subscriptions::list::render_page as list_subscriptions;
 pub use observe::{ACCESS_LOG_TARGET, Observed, Observer, note_login};
 pub use request::roots::{Roots, RootsError};

@@ -434,7 +434,7 @@ impl<'a> Process<'a> {
 
     /// Adds what the front ends of both ports have in common.
     fn configure_front_end(&self, node: &Node, front_end: FrontEnd, logins: Option<weir_http::Logins>) -> FrontEnd {
-        let mut front_end = front_end.with_subscription_api(node.admin().subscription_api());
+        let mut front_end = front_end.with_subscriptions(node.admin().subscription_api());
         front_end = front_end.with_roots(self.config.roots());
         if let Some(logins) = logins {
             front_end = front_end.with_logins(logins);
@@ -467,7 +467,7 @@ impl<'a> Process<'a> {
         }
         // One limiter and one set of budgets for both ports, so that a client cannot double its share.
         let logins = logins::for_clients(self.logins.as_deref(), config.limits());
-        let front_end = FrontEnd::from_api(node.stream_api(), node.clock(), config.http(), shutdown.clone());
+        let front_end = FrontEnd::new(node.stream_api(), node.clock(), config.http(), shutdown.clone());
         let on_admin_port = front_end.sibling(config.admin_http(client_url));
         self.readiness
             .serve_streams(self.configure_front_end(node, on_admin_port, logins.clone()));

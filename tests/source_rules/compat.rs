@@ -114,7 +114,6 @@ fn the_product_uses_no_adapter() {
         "weir_storage::tier",
         "weir_protocol::Streams",
         "weir_meta::plan::next_moves",
-        "FrontEnd::new",
     ] {
         assert!(adapters.contains(known), "{known}");
     }

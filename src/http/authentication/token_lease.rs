@@ -10,8 +10,8 @@ use http::request::Parts;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use weir_auth::{Login, Principal};
+use weir_protocol::StreamFault;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Fault, StreamFault};
 
 use super::login::has_simple_token;
 
@@ -68,12 +68,6 @@ impl TokenLease {
     ///
     /// # Errors
     /// When no renewal comes in time.
-    pub async fn covers(&self, login: &Login) -> Result<(), Fault> {
-        Ok(self.check(login).await?)
-    }
-
-    /// As [`Self::covers`], for Weir's own crates.
-    #[doc(hidden)]
     pub async fn check(&self, login: &Login) -> Result<(), StreamFault> {
         if !matches!(login.principal, Principal::Token(..)) || self.holds() {
             return Ok(());
@@ -85,12 +79,6 @@ impl TokenLease {
     ///
     /// # Errors
     /// If this node may have missed the creation of the request's token, so that the client should retry.
-    pub async fn confirm_failed_login(&self, request: &Parts, logs_in: impl FnOnce() -> bool) -> Result<(), Fault> {
-        Ok(self.check_failed_login(request, logs_in).await?)
-    }
-
-    /// As [`Self::confirm_failed_login`], for Weir's own crates.
-    #[doc(hidden)]
     pub async fn check_failed_login(&self, request: &Parts, logs_in: impl FnOnce() -> bool) -> Result<(), StreamFault> {
         if self.holds() || !has_simple_token(request) {
             return Ok(());

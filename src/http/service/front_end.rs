@@ -39,10 +39,9 @@ pub struct FrontEnd {
 }
 
 impl FrontEnd {
-    /// Internal: a front end for these streams. Does not check `settings`: call [`Settings::validate`] first.
-    #[doc(hidden)]
+    /// A front end for these streams. Does not check `settings`: call [`Settings::validate`] first.
     #[must_use]
-    pub fn from_api(
+    pub fn new(
         streams: Arc<dyn StreamApi>,
         clock: Arc<dyn Clock>,
         settings: Settings,
@@ -83,10 +82,9 @@ impl FrontEnd {
         self
     }
 
-    /// Internal: serves subscriptions, too.
-    #[doc(hidden)]
+    /// Serves subscriptions, too.
     #[must_use]
-    pub fn with_subscription_api(self, subscriptions: Arc<dyn SubscriptionApi>) -> Self {
+    pub fn with_subscriptions(self, subscriptions: Arc<dyn SubscriptionApi>) -> Self {
         self.common.serve_subscriptions(subscriptions);
         self
     }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures_util::stream;
 use tokio::time::{Instant, sleep};
 use weir_http::Settings;
-use weir_protocol::Fault;
 
+use crate::fake::fault;
 use crate::support::{Answer, Front, fed, offset, path};
 
 const TEXT: (&str, &str) = ("content-type", "text/plain");
@@ -269,7 +269,7 @@ async fn stream_errors_precede_invalid_body() {
     }
     let untyped = front.send("POST", &path("closed"), &[], "1").await;
     untyped.is_problem(409, "stream-closed");
-    *front.fake.next_head.lock() = Some(Fault::Unavailable("x").into());
+    *front.fake.next_head.lock() = Some(fault().into());
     let asked = front.send("POST", &path("t"), &[JSON], "{").await;
     asked.is_problem(503, "unavailable");
 }

@@ -288,7 +288,7 @@ async fn items_and_malformed_requests_count_against_byte_limit() {
 #[tokio::test]
 async fn unavailable_item_closes_connection() {
     let front = with_streams(Front::new(), &["s"]).await;
-    *front.fake.next_append.lock() = Some(weir_protocol::Fault::OutcomeUnknown.into());
+    *front.fake.next_append.lock() = Some(weir_protocol::StreamFault::OutcomeUnknown.into());
     for (status, connection) in [(503, "close"), (204, "")] {
         let response = send(&front, json!([text("s", "a")])).await;
         assert_eq!(statuses(&response.body), [(0, status)]);

@@ -1,6 +1,7 @@
-//! A small in-memory `Streams` that behaves like a real one towards the front end, with counters and injected errors.
+//! A small in-memory `StreamApi` that behaves like a real one towards the front end, with counters and injected errors.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,13 +10,18 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use weir_budget::{Client, Held, Pool, hold};
-use weir_protocol::api::HeldRead;
+use weir_protocol::api::{Appending, HeldRead, StreamApi};
+use weir_protocol::import::{Imported, Part};
 use weir_protocol::producer::{ProducerCheck, ProducerState, check};
+use weir_protocol::reason::{FaultReason, Mismatch};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, AppendError, Appended, Clock, Consistency, ContentType, Create, CreateError, CreateStreamResult, Created,
-    DeleteError, Fault, HeadError, Incarnation, Lifetime, ListError, ListPage, ListRequest, Offset, Payload,
-    ProducerAck, Read, ReadError, ReadFrom, ReadResult, Run, StreamMetadata, StreamName, StreamSeq, StreamSummary,
-    Streams, TailEvent, TailWatch, Timestamp,
+    Append, AppendFailure, Appended, Clock, Consistency, ContentType, Create, CreateFailure, CreateStreamResult,
+    Created, DeleteFailure, Described, HeadFailure, Incarnation, Lifetime, ListFilter, ListPage, ListRequest, Offset,
+    Payload, Precondition, ProducerAck, Read, ReadFailure, ReadFrom, ReadResult, Run, StreamFault, StreamMetadata,
+    StreamName, StreamSeq, StreamSummary, TailEvent, TailWatch, Timestamp, TrimFailure, Unmet, Window, WriteError,
+    WriteResult, Written,
 };
 
 /// The time in every test: one second after the protocol's cursor epoch plus 1000 intervals.
@@ -68,7 +74,7 @@ impl Entry {
     }
 }
 
-/// A fake `Streams`.
+/// A fake `StreamApi`. It has no preconditions, trims, imports or filters of lists.
 #[derive(Default)]
 pub(crate) struct Fake {
     entries: Mutex<BTreeMap<String, Entry>>,
@@ -90,12 +96,12 @@ pub(crate) struct Fake {
     /// If present, holds all appends, as a server may do after their clients are gone.
     pub(crate) kept_appends: Mutex<Option<Vec<Append>>>,
     /// The error of the next append, create and so on, which then does nothing.
-    pub(crate) next_append: Mutex<Option<AppendError>>,
-    pub(crate) next_create: Mutex<Option<CreateError>>,
-    pub(crate) next_delete: Mutex<Option<DeleteError>>,
-    pub(crate) next_head: Mutex<Option<HeadError>>,
-    pub(crate) next_read: Mutex<Option<ReadError>>,
-    pub(crate) next_list: Mutex<Option<ListError>>,
+    pub(crate) next_append: Mutex<Option<AppendFailure>>,
+    pub(crate) next_create: Mutex<Option<CreateFailure>>,
+    pub(crate) next_delete: Mutex<Option<DeleteFailure>>,
+    pub(crate) next_head: Mutex<Option<HeadFailure>>,
+    pub(crate) next_read: Mutex<Option<ReadFailure>>,
+    pub(crate) next_list: Mutex<Option<StreamFault>>,
     /// A message that another writer appends just before the next head.
     pub(crate) before_head: Mutex<Option<&'static str>>,
     /// If present, each watch takes a permit, or waits for one.
@@ -121,7 +127,7 @@ impl Drop for Loaded {
 
 impl Fake {
     /// Reserves the memory of a large message, as a cluster does.
-    pub(crate) async fn load(&self, client: &Client, mut result: HeldRead, max_bytes: u64) -> HeldRead {
+    async fn load(&self, client: &Client, mut result: HeldRead, max_bytes: u64) -> HeldRead {
         let bytes = result.stored_bytes();
         let working_memory = self.working_memory.lock().clone();
         if let Some(budget) = working_memory
@@ -189,13 +195,8 @@ fn injected<E>(slot: &Mutex<Option<E>>) -> Result<(), E> {
     slot.lock().take().map_or(Ok(()), Err)
 }
 
-#[async_trait]
-impl Streams for Fake {
-    async fn usage(&self, _: &str) -> Result<weir_protocol::usage::PrefixUsage, Fault> {
-        Ok(weir_protocol::usage::PrefixUsage::default())
-    }
-
-    async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
+impl Fake {
+    fn create_stream(&self, name: &StreamName, create: Create) -> Result<Created, CreateFailure> {
         *self.last_create.lock() = Some(create.clone());
         injected(&self.next_create)?;
         let mut entries = self.entries.lock();
@@ -209,19 +210,19 @@ impl Streams for Fake {
         if let Some(request) = &create.fork {
             let source = entries
                 .get_mut(request.source.as_str())
-                .ok_or(CreateError::SourceNotFound)?;
+                .ok_or(CreateFailure::SourceNotFound)?;
             if source.is_gone {
-                return Err(CreateError::SourceGone);
+                return Err(CreateFailure::SourceGone);
             }
             if content_type
                 .as_ref()
                 .is_some_and(|own| !own.same_media_type(&source.content_type))
             {
-                return Err(CreateError::SourceTypeMismatch(source.content_type.clone()));
+                return Err(CreateFailure::SourceTypeMismatch(source.content_type.clone()));
             }
             let at = request.offset.unwrap_or(source.next_offset());
             if at > source.next_offset() {
-                return Err(CreateError::ForkOffsetBeyondTail);
+                return Err(CreateFailure::ForkOffsetBeyondTail);
             }
             let mut position = 0;
             for message in &source.messages {
@@ -266,7 +267,7 @@ impl Streams for Fake {
         Ok(created)
     }
 
-    async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
+    async fn append_to(&self, name: &StreamName, append: Append) -> Result<Appended, AppendFailure> {
         if let Some(kept) = &mut *self.kept_appends.lock() {
             kept.push(append.clone());
         }
@@ -278,9 +279,9 @@ impl Streams for Fake {
             drop(gate.acquire().await);
         }
         let mut entries = self.entries.lock();
-        let entry = entries.get_mut(name.as_str()).ok_or(AppendError::NotFound)?;
+        let entry = entries.get_mut(name.as_str()).ok_or(AppendFailure::NotFound)?;
         if entry.is_gone {
-            return Err(AppendError::Gone);
+            return Err(AppendFailure::Gone);
         }
         let next_offset = entry.next_offset();
         let tuple = append
@@ -294,7 +295,7 @@ impl Streams for Fake {
                 append.payload.is_empty()
             };
             if !repeats {
-                return Err(AppendError::Closed { next_offset });
+                return Err(AppendFailure::Closed { next_offset });
             }
             return Ok(Appended {
                 next_offset,
@@ -310,7 +311,7 @@ impl Streams for Fake {
             && let Some(content_type) = append.content_type
             && !content_type.same_media_type(&entry.content_type)
         {
-            return Err(AppendError::ContentTypeMismatch(entry.content_type.clone()));
+            return Err(AppendFailure::ContentTypeMismatch(entry.content_type.clone()));
         }
         let mut ack = None;
         if let Some(producer) = &append.producer {
@@ -318,11 +319,11 @@ impl Streams for Fake {
             let (state, duplicate) = match check(state, producer.epoch, producer.seq) {
                 ProducerCheck::Accept(state) => (state, false),
                 ProducerCheck::Duplicate(state) => (state, true),
-                ProducerCheck::Fenced { current_epoch } => return Err(AppendError::EpochFenced { current_epoch }),
+                ProducerCheck::Fenced { current_epoch } => return Err(AppendFailure::EpochFenced { current_epoch }),
                 ProducerCheck::Gap { expected, received } => {
-                    return Err(AppendError::SequenceGap { expected, received });
+                    return Err(AppendFailure::SequenceGap { expected, received });
                 }
-                ProducerCheck::EpochMustStartAtZero => return Err(AppendError::EpochMustStartAtZero),
+                ProducerCheck::EpochMustStartAtZero => return Err(AppendFailure::EpochMustStartAtZero),
             };
             ack = Some(ProducerAck {
                 epoch: state.epoch,
@@ -340,7 +341,7 @@ impl Streams for Fake {
         }
         if append.stream_seq.is_some() {
             if entry.stream_seq >= append.stream_seq {
-                return Err(AppendError::StreamSeqRegression);
+                return Err(AppendFailure::StreamSeqRegression);
             }
             entry.stream_seq = append.stream_seq;
         }
@@ -358,12 +359,12 @@ impl Streams for Fake {
         })
     }
 
-    async fn delete(&self, name: &StreamName) -> Result<(), DeleteError> {
+    fn delete_stream(&self, name: &StreamName) -> Result<(), DeleteFailure> {
         injected(&self.next_delete)?;
         let mut entries = self.entries.lock();
-        let entry = entries.get_mut(name.as_str()).ok_or(DeleteError::NotFound)?;
+        let entry = entries.get_mut(name.as_str()).ok_or(DeleteFailure::NotFound)?;
         if entry.is_gone {
-            return Err(DeleteError::Gone);
+            return Err(DeleteFailure::Gone);
         }
         entry.tail.send_replace(TailEvent::Gone);
         if entry.forks > 0 {
@@ -374,8 +375,92 @@ impl Streams for Fake {
         self.writes.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
+}
 
-    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
+fn refuse_precondition<E>(precondition: Precondition) -> Result<(), WriteError<E>> {
+    if precondition != Precondition::default() {
+        return Err(WriteError::Unmet(Unmet::Unsupported));
+    }
+    Ok(())
+}
+
+fn written<T>(result: T) -> Written<T> {
+    Written {
+        result,
+        incarnation: None,
+    }
+}
+
+fn described<T>(value: T) -> Described<T> {
+    Described::new(value, Window::default(), None)
+}
+
+#[async_trait]
+impl StreamApi for Fake {
+    async fn create(
+        &self,
+        _: &Client,
+        name: &StreamName,
+        create: Create,
+        options: WriteOptions,
+    ) -> WriteResult<Created, CreateFailure> {
+        refuse_precondition(options.precondition)?;
+        Ok(written(self.create_stream(name, create)?))
+    }
+
+    fn append<'a>(
+        &'a self,
+        _: &'a Client,
+        name: &'a StreamName,
+        append: Append,
+        options: WriteOptions,
+    ) -> Appending<'a> {
+        Box::pin(async move {
+            refuse_precondition(options.precondition)?;
+            Ok(written(self.append_to(name, append).await?))
+        })
+    }
+
+    async fn delete(
+        &self,
+        _: &Client,
+        name: &StreamName,
+        precondition: Precondition,
+    ) -> WriteResult<(), DeleteFailure> {
+        refuse_precondition(precondition)?;
+        Ok(self.delete_stream(name).map(written)?)
+    }
+
+    async fn trim(&self, _: &Client, _: &StreamName, _: ReadFrom, _: Precondition) -> WriteResult<Offset, TrimFailure> {
+        Err(WriteError::Unmet(Unmet::Unsupported))
+    }
+
+    async fn import(&self, _: &Client, _: &StreamName, _: Part) -> WriteResult<Imported, CreateFailure> {
+        Err(WriteError::Unmet(Unmet::Unsupported))
+    }
+
+    async fn cancel_import(&self, _: &Client, _: &StreamName, _: &str) -> Result<(), CreateFailure> {
+        Ok(())
+    }
+
+    async fn local_boundary(&self, _: &Client, _: &StreamName, _: Incarnation, _: Range<Offset>) -> Option<Offset> {
+        None
+    }
+
+    async fn usage(&self, _: &Client, _: &str) -> Result<Held<PrefixUsage>, StreamFault> {
+        Ok(Held::default())
+    }
+
+    fn is_cut_off(&self, _: &StreamName) -> bool {
+        false
+    }
+
+    async fn head(
+        &self,
+        _: &Client,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> Result<Described<StreamMetadata>, HeadFailure> {
         if let Some(message) = self.before_head.lock().take() {
             let payload = Payload::single(message.into()).unwrap();
             self.entries.lock().get_mut(name.as_str()).unwrap().push(&payload);
@@ -384,19 +469,19 @@ impl Streams for Fake {
         *self.last_consistency.lock() = Some(consistency);
         let entries = self.entries.lock();
         match entries.get(name.as_str()) {
-            None => Err(HeadError::NotFound),
-            Some(entry) if entry.is_gone => Err(HeadError::Gone),
-            Some(entry) => Ok(Self::metadata(entry)),
+            None => Err(HeadFailure::NotFound),
+            Some(entry) if entry.is_gone => Err(HeadFailure::Gone),
+            Some(entry) => Ok(described(Self::metadata(entry))),
         }
     }
 
-    async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
+    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
         // A real read takes a moment, in which other reads may start.
         tokio::task::yield_now().await;
         injected(&self.next_read)?;
         let from = *self.damaged_at.lock();
         if from.map(ReadFrom::At) == Some(read.from) {
-            return Err(Fault::Damaged {
+            return Err(StreamFault::Damaged {
                 cause: "a row".to_owned(),
                 from,
                 resume: None,
@@ -407,29 +492,36 @@ impl Streams for Fake {
         self.renewals.fetch_add(u64::from(read.renews), Ordering::Relaxed);
         *self.last_consistency.lock() = Some(read.consistency);
         let result = match self.entries.lock().get(name.as_str()) {
-            None => Err(ReadError::NotFound),
-            Some(entry) if entry.is_gone => Err(ReadError::Gone),
+            None => Err(ReadFailure::NotFound),
+            Some(entry) if entry.is_gone => Err(ReadFailure::Gone),
             Some(entry) => read_entry(entry, read),
         }?;
         let bytes = result.stored_bytes();
         self.bytes_read.fetch_add(bytes, Ordering::Relaxed);
-        Ok(result)
+        Ok(self.load(client, described(result).into(), read.max_bytes).await)
     }
 
-    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadFailure> {
         let watches = self.watches.lock().clone();
         if let Some(watches) = watches {
             watches.acquire().await.unwrap().forget();
         }
         let entries = self.entries.lock();
         match entries.get(name.as_str()) {
-            None => Err(ReadError::NotFound),
-            Some(entry) if entry.is_gone => Err(ReadError::Gone),
+            None => Err(ReadFailure::NotFound),
+            Some(entry) if entry.is_gone => Err(ReadFailure::Gone),
             Some(entry) => Ok(Box::new(Watch(entry.tail.subscribe()))),
         }
     }
 
-    async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError> {
+    async fn list(
+        &self,
+        _: &Client,
+        request: ListRequest,
+        filter: &ListFilter,
+        consistency: Consistency,
+    ) -> Result<Held<ListPage>, StreamFault> {
+        assert!(matches!(filter, ListFilter::All));
         *self.last_consistency.lock() = Some(consistency);
         injected(&self.next_list)?;
         let entries = self.entries.lock();
@@ -445,26 +537,24 @@ impl Streams for Fake {
                 metadata: Self::metadata(entry),
             })
             .collect();
-        Ok(ListPage {
-            streams,
-            more: matching.next().is_some(),
-        })
+        let more = matching.next().is_some();
+        Ok(ListPage { streams, more }.into())
     }
 }
 
-fn confirm(entry: &Entry, create: &Create) -> Result<Created, CreateError> {
+fn confirm(entry: &Entry, create: &Create) -> Result<Created, CreateFailure> {
     if entry.is_gone {
-        return Err(CreateError::NameHeld);
+        return Err(CreateFailure::NameHeld);
     }
     let content_type = create.content_type.clone().unwrap_or_else(|| match create.fork {
         Some(_) => entry.content_type.clone(),
         None => ContentType::octet_stream(),
     });
     if !content_type.same_media_type(&entry.content_type) {
-        return Err(CreateError::ConfigMismatch("content type"));
+        return Err(CreateFailure::ConfigMismatch(Mismatch::ContentType));
     }
     if create.closed != entry.closed {
-        return Err(CreateError::ConfigMismatch("closed state"));
+        return Err(CreateFailure::ConfigMismatch(Mismatch::ClosedState));
     }
     Ok(Created {
         status: CreateStreamResult::AlreadyExists,
@@ -474,7 +564,7 @@ fn confirm(entry: &Entry, create: &Create) -> Result<Created, CreateError> {
     })
 }
 
-fn read_entry(entry: &Entry, read: Read) -> Result<ReadResult, ReadError> {
+fn read_entry(entry: &Entry, read: Read) -> Result<ReadResult, ReadFailure> {
     let tail = entry.next_offset();
     let start = match read.from {
         ReadFrom::Start => Offset::ZERO,
@@ -482,7 +572,7 @@ fn read_entry(entry: &Entry, read: Read) -> Result<ReadResult, ReadError> {
         ReadFrom::At(offset) => offset,
     };
     if start > tail {
-        return Err(ReadError::OffsetBeyondTail);
+        return Err(ReadFailure::OffsetBeyondTail);
     }
     let (mut position, mut taken) = (0_u64, 0_u64);
     let mut runs = Vec::new();
@@ -494,7 +584,7 @@ fn read_entry(entry: &Entry, read: Read) -> Result<ReadResult, ReadError> {
         }
         let skip = usize::try_from(start.position().saturating_sub(begin)).unwrap();
         if skip > 0 && entry.content_type.is_json() && read.max_bytes != Read::TO_BOUNDARY {
-            return Err(ReadError::OffsetInvalid);
+            return Err(ReadFailure::OffsetInvalid);
         }
         let message = message.slice(skip..);
         if taken > 0 && taken + message.len() as u64 > read.max_bytes {
@@ -535,6 +625,6 @@ impl TailWatch for Watch {
 }
 
 /// An error that every operation can return.
-pub(crate) fn fault() -> Fault {
-    Fault::Unavailable("no leader")
+pub(crate) fn fault() -> StreamFault {
+    FaultReason::NoLeader.fault()
 }

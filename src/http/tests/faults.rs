@@ -1,20 +1,26 @@
-//! Every error of `Streams`, as the client sees it.
+//! Every error of `StreamApi`, as the client sees it.
 
+use weir_protocol::reason::Mismatch;
 use weir_protocol::{
-    AppendError, ContentType, CreateError, DeleteError, Fault, HeadError, ListError, Offset, ReadError,
+    AppendFailure, ContentType, CreateFailure, DeleteFailure, HeadFailure, Offset, ReadFailure, StreamFault,
 };
 
 use crate::fake::fault;
 use crate::support::{Answer, Front, offset, path};
 
-fn faults() -> Vec<(Fault, u16, &'static str, &'static str)> {
+fn faults() -> Vec<(StreamFault, u16, &'static str, &'static str)> {
     vec![
         (fault(), 503, "unavailable", "1"),
-        (Fault::Overloaded, 429, "overloaded", "1"),
-        (Fault::OutcomeUnknown, 503, "outcome-unknown", "1"),
-        (Fault::TooLarge, 413, "body-too-large", ""),
-        (Fault::StorageFull, 507, "storage-full", ""),
-        (Fault::Storage("/dev/secret broke".to_owned()), 500, "internal", ""),
+        (StreamFault::Overloaded, 429, "overloaded", "1"),
+        (StreamFault::OutcomeUnknown, 503, "outcome-unknown", "1"),
+        (StreamFault::TooLarge, 413, "body-too-large", ""),
+        (StreamFault::StorageFull, 507, "storage-full", ""),
+        (
+            StreamFault::Storage("/dev/secret broke".to_owned()),
+            500,
+            "internal",
+            "",
+        ),
     ]
 }
 
@@ -37,7 +43,7 @@ async fn faults_map_alike_for_all_operations() {
         check_fault(&front.send("POST", &path("s"), &text, "x").await, status, code, retry);
         *fake.next_delete.lock() = Some(fault.clone().into());
         check_fault(&front.send("DELETE", &path("s"), &[], "").await, status, code, retry);
-        *fake.next_list.lock() = Some(fault.clone().into());
+        *fake.next_list.lock() = Some(fault.clone());
         check_fault(&front.get("/v1/streams").await, status, code, retry);
         *fake.next_head.lock() = Some(fault.clone().into());
         assert_eq!(front.send("HEAD", &path("s"), &[], "").await.status, status);
@@ -66,16 +72,20 @@ async fn create_errors_map_to_problems() {
     let front = Front::new();
     let json = ContentType::parse("application/json").unwrap();
     for (error, status, code) in [
-        (CreateError::ConfigMismatch("TTL"), 409, "stream-exists"),
-        (CreateError::NameHeld, 409, "name-held"),
-        (CreateError::SourceNotFound, 404, "fork-source-not-found"),
-        (CreateError::SourceGone, 409, "fork-source-gone"),
-        (CreateError::SourceTypeMismatch(json), 409, "fork-content-type-mismatch"),
-        (CreateError::ForkOffsetBeyondTail, 400, "fork-offset-beyond-tail"),
-        (CreateError::ForkOffsetInvalid, 400, "fork-offset-invalid"),
-        (CreateError::ForkSubOffsetOvershoot, 400, "fork-sub-offset-overshoot"),
-        (CreateError::ForkTooDeep, 409, "fork-too-deep"),
-        (CreateError::TooLong, 409, "stream-full"),
+        (CreateFailure::ConfigMismatch(Mismatch::Lifetime), 409, "stream-exists"),
+        (CreateFailure::NameHeld, 409, "name-held"),
+        (CreateFailure::SourceNotFound, 404, "fork-source-not-found"),
+        (CreateFailure::SourceGone, 409, "fork-source-gone"),
+        (
+            CreateFailure::SourceTypeMismatch(json),
+            409,
+            "fork-content-type-mismatch",
+        ),
+        (CreateFailure::ForkOffsetBeyondTail, 400, "fork-offset-beyond-tail"),
+        (CreateFailure::ForkOffsetInvalid, 400, "fork-offset-invalid"),
+        (CreateFailure::ForkSubOffsetOvershoot, 400, "fork-sub-offset-overshoot"),
+        (CreateFailure::ForkTooDeep, 409, "fork-too-deep"),
+        (CreateFailure::TooLong, 409, "stream-full"),
     ] {
         *front.fake.next_create.lock() = Some(error);
         front.send("PUT", &path("s"), &[], "").await.is_problem(status, code);
@@ -85,18 +95,18 @@ async fn create_errors_map_to_problems() {
 #[tokio::test]
 async fn append_errors_map_to_problems() {
     let front = Front::new();
-    let closed = AppendError::Closed {
+    let closed = AppendFailure::Closed {
         next_offset: Offset::new(7).unwrap(),
     };
-    let gap = AppendError::SequenceGap {
+    let gap = AppendFailure::SequenceGap {
         expected: 3,
         received: 5,
     };
     let seven = offset(7);
-    type Row<'a> = (AppendError, u16, &'a str, &'a [(&'a str, &'a str)]);
+    type Row<'a> = (AppendFailure, u16, &'a str, &'a [(&'a str, &'a str)]);
     let rows: [Row<'_>; 9] = [
-        (AppendError::NotFound, 404, "stream-not-found", &[]),
-        (AppendError::Gone, 410, "stream-gone", &[]),
+        (AppendFailure::NotFound, 404, "stream-not-found", &[]),
+        (AppendFailure::Gone, 410, "stream-gone", &[]),
         (
             closed,
             409,
@@ -104,14 +114,14 @@ async fn append_errors_map_to_problems() {
             &[("stream-closed", "true"), ("stream-next-offset", &seven)],
         ),
         (
-            AppendError::ContentTypeMismatch(ContentType::octet_stream()),
+            AppendFailure::ContentTypeMismatch(ContentType::octet_stream()),
             409,
             "content-type-mismatch",
             &[],
         ),
-        (AppendError::StreamSeqRegression, 409, "stream-seq-regression", &[]),
+        (AppendFailure::StreamSeqRegression, 409, "stream-seq-regression", &[]),
         (
-            AppendError::EpochFenced { current_epoch: 9 },
+            AppendFailure::EpochFenced { current_epoch: 9 },
             403,
             "producer-fenced",
             &[("producer-epoch", "9")],
@@ -122,8 +132,8 @@ async fn append_errors_map_to_problems() {
             "producer-gap",
             &[("producer-expected-seq", "3"), ("producer-received-seq", "5")],
         ),
-        (AppendError::EpochMustStartAtZero, 400, "producer-epoch-start", &[]),
-        (AppendError::TooLong, 409, "stream-full", &[]),
+        (AppendFailure::EpochMustStartAtZero, 400, "producer-epoch-start", &[]),
+        (AppendFailure::TooLong, 409, "stream-full", &[]),
     ];
     for (error, status, code, headers) in rows {
         *front.fake.next_append.lock() = Some(error);
@@ -140,27 +150,27 @@ async fn append_errors_map_to_problems() {
 async fn read_head_and_delete_errors_map_to_problems() {
     let front = Front::new();
     for (error, status, code) in [
-        (ReadError::NotFound, 404, "stream-not-found"),
-        (ReadError::Gone, 410, "stream-gone"),
-        (ReadError::OffsetBeyondTail, 400, "offset-beyond-tail"),
-        (ReadError::OffsetInvalid, 400, "invalid-offset"),
+        (ReadFailure::NotFound, 404, "stream-not-found"),
+        (ReadFailure::Gone, 410, "stream-gone"),
+        (ReadFailure::OffsetBeyondTail, 400, "offset-beyond-tail"),
+        (ReadFailure::OffsetInvalid, 400, "invalid-offset"),
     ] {
         *front.fake.next_read.lock() = Some(error);
         front.get(&path("s")).await.is_problem(status, code);
     }
-    for (error, status) in [(HeadError::NotFound, 404), (HeadError::Gone, 410)] {
+    for (error, status) in [(HeadFailure::NotFound, 404), (HeadFailure::Gone, 410)] {
         *front.fake.next_head.lock() = Some(error);
         let response = front.send("HEAD", &path("s"), &[], "").await;
         assert_eq!((response.status.as_u16(), response.body.len()), (status, 0));
     }
     for (error, status, code) in [
-        (DeleteError::NotFound, 404, "stream-not-found"),
-        (DeleteError::Gone, 410, "stream-gone"),
+        (DeleteFailure::NotFound, 404, "stream-not-found"),
+        (DeleteFailure::Gone, 410, "stream-gone"),
     ] {
         *front.fake.next_delete.lock() = Some(error);
         front.send("DELETE", &path("s"), &[], "").await.is_problem(status, code);
     }
-    *front.fake.next_list.lock() = Some(ListError::Fault(Fault::Overloaded));
+    *front.fake.next_list.lock() = Some(StreamFault::Overloaded);
     front.get("/v1/streams").await.is_problem(429, "overloaded");
 }
 

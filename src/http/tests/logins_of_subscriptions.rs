@@ -5,10 +5,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 use weir_auth::Right;
-use weir_protocol::StreamName;
+use weir_budget::{Client, Held};
+use weir_protocol::{StreamName, Timestamp};
+use weir_subscription::api::SubscriptionApi;
 use weir_subscription::{
-    Acknowledgement, Claimed, Code, Config, Created, Owner, Page, Refusal, SeenStreams, Subscription, Subscriptions,
-    Update,
+    Acknowledgement, Claimed, Code, Config, Created, ListOptions, Owner, Page, Pending, Refusal, StreamPositions,
+    Subscription, SubscriptionFailure, Update,
 };
 
 use crate::logins::{bearer, guarded};
@@ -29,72 +31,89 @@ fn subscription(id: &str) -> Subscription {
 }
 
 #[async_trait]
-impl Subscriptions for Fake {
-    async fn create_for(
+impl SubscriptionApi for Fake {
+    async fn create(
         &self,
+        _: &Client,
         owner: Option<Owner>,
         id: &str,
         config: Config,
         base_url: &str,
-    ) -> Result<Created, Refusal> {
+    ) -> Result<Held<Created>, SubscriptionFailure> {
         let subscription = Subscription {
             config,
             owner,
             base_url: base_url.to_owned(),
             ..subscription(id)
         };
-        Ok(Created {
+        Ok(Held::from(Created {
             is_new: true,
             subscription,
-        })
+        }))
     }
 
-    async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
+    async fn get(&self, _: &Client, id: &str) -> Result<Held<Subscription>, SubscriptionFailure> {
         match id {
-            "none" => Err(Refusal::new(Code::NotFound, "there is none")),
-            "many" => Ok(Subscription {
+            "none" => Err(Refusal::new(Code::NotFound, "there is none").into()),
+            "many" => Ok(Held::from(Subscription {
                 links_apart: 2,
                 ..subscription(id)
-            }),
-            id => Ok(subscription(id)),
+            })),
+            id => Ok(subscription(id).into()),
         }
     }
 
-    async fn page_of_links(&self, id: &str, after: &str) -> Result<Subscription, Refusal> {
+    async fn pending(&self, _: &Client, _: &str) -> Result<Option<Pending>, SubscriptionFailure> {
+        Ok(None)
+    }
+
+    async fn page_of_links(
+        &self,
+        _: &Client,
+        id: &str,
+        after: &str,
+    ) -> Result<Held<Subscription>, SubscriptionFailure> {
         let mut page = subscription(id);
         if let Some(stream) = ["a/first", "b/second"].into_iter().find(|stream| *stream > after) {
             page.links.entry(stream.to_owned()).or_default().explicit = true;
         }
-        Ok(page)
+        Ok(page.into())
     }
 
-    async fn update(&self, id: &str, _: Update) -> Result<Subscription, Refusal> {
-        Ok(subscription(id))
+    async fn update(&self, _: &Client, id: &str, _: Update) -> Result<Held<Subscription>, SubscriptionFailure> {
+        Ok(subscription(id).into())
     }
 
-    async fn delete(&self, _: &str) -> Result<(), Refusal> {
+    async fn delete(&self, _: &Client, _: &str) -> Result<(), SubscriptionFailure> {
         Ok(())
     }
 
-    async fn link(&self, _: &str, _: SeenStreams) -> Result<(), Refusal> {
+    async fn link(&self, _: &Client, _: &str, _: StreamPositions) -> Result<(), SubscriptionFailure> {
         Ok(())
     }
 
-    async fn unlink(&self, _: &str, _: &StreamName) -> Result<(), Refusal> {
+    async fn unlink(&self, _: &Client, _: &str, _: &StreamName) -> Result<(), SubscriptionFailure> {
         Ok(())
     }
 
-    async fn claim(&self, id: &str, _: String) -> Result<Claimed, Refusal> {
-        Ok(Claimed {
+    async fn claim(
+        &self,
+        _: &Client,
+        _: Option<Owner>,
+        _: Option<u64>,
+        id: &str,
+        _: String,
+    ) -> Result<Held<Claimed>, SubscriptionFailure> {
+        Ok(Held::from(Claimed {
             subscription: subscription(id),
             token: "wake".to_owned(),
-        })
+        }))
     }
 
     /// Every token but `forged` is valid, and each subscription has an owner of its own.
-    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
+    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, SubscriptionFailure> {
         if token == "forged" {
-            return Err(Refusal::new(Code::TokenInvalid, "it is forged"));
+            return Err(Refusal::new(Code::TokenInvalid, "it is forged").into());
         }
         Ok(Some(Owner {
             token: Some(id.to_owned()),
@@ -102,24 +121,46 @@ impl Subscriptions for Fake {
         }))
     }
 
-    async fn acknowledge(&self, _: &str, _: &str, _: Acknowledgement, _: bool) -> Result<bool, Refusal> {
+    async fn acknowledge(
+        &self,
+        _: &Client,
+        _: &str,
+        _: &str,
+        _: Acknowledgement,
+        _: bool,
+    ) -> Result<bool, SubscriptionFailure> {
         Ok(false)
     }
 
-    async fn release(&self, _: &str, _: &str, _: Acknowledgement) -> Result<(), Refusal> {
+    async fn release(&self, _: &Client, _: &str, _: &str, _: Acknowledgement) -> Result<(), SubscriptionFailure> {
         Ok(())
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal> {
+    async fn list(
+        &self,
+        _: &Client,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+        _: &ListOptions,
+    ) -> Result<Held<Page>, SubscriptionFailure> {
         let ids = ["a", "a/1", "b"].into_iter().filter(|id| id.starts_with(prefix));
         let ids: Vec<&str> = ids.filter(|id| after.is_none_or(|after| *id > after)).collect();
-        Ok(Page {
+        Ok(Held::from(Page {
             subscriptions: ids.iter().take(limit).map(|id| subscription(id)).collect(),
             more: ids.len() > limit,
-        })
+        }))
     }
 
-    async fn keys(&self) -> Result<Vec<Value>, Refusal> {
+    fn time_of_day(&self, _: &str, _: u64) -> Option<Timestamp> {
+        None
+    }
+
+    async fn answers(&self, client: &Client, id: &str) -> Result<Vec<weir_subscription::Answer>, SubscriptionFailure> {
+        Ok(Vec::from_iter(self.get(client, id).await?.value.last_answer))
+    }
+
+    async fn keys(&self, _: &Client) -> Result<Vec<Value>, SubscriptionFailure> {
         Ok(Vec::new())
     }
 }

@@ -1,11 +1,10 @@
-//! Tests of the front end over a fake in-memory `Streams`: by direct calls, and over real sockets.
+//! Tests of the front end over a fake in-memory `StreamApi`: by direct calls, and over real sockets.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 
 mod admission;
 mod append;
 mod broadcast;
-mod budgeted;
 mod bulk;
 mod catch_up;
 mod compress;

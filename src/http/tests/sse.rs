@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use weir_http::Settings;
-use weir_protocol::Fault;
 
+use crate::fake::fault;
 use crate::support::{Events, Front, offset, path};
 
 async fn subscribe(front: &Front, name: &str, from: &str) -> Events {
@@ -63,7 +63,7 @@ async fn short_ttl_is_renewed_while_subscribed() {
     let renewals = || front.fake.renewals.load(Ordering::Relaxed);
     assert_eq!(renewals(), 2);
     // An open connection renews the TTL, even if the client reads nothing. A failed renewal does not end the response.
-    *front.fake.next_read.lock() = Some(Fault::Unavailable("x").into());
+    *front.fake.next_read.lock() = Some(fault().into());
     sleep(Duration::from_millis(5500)).await;
     assert!((11..=13).contains(&renewals()), "{}", renewals());
     drop(listening);

@@ -14,7 +14,6 @@ use tower::ServiceExt as _;
 use weir_http::{Compat, FrontEnd, ResponseLimit, Settings, ShutdownSignal, Trigger};
 use weir_protocol::sse::Parser;
 
-use crate::budgeted::Budgeted;
 use crate::fake::{Fake, StoppedClock};
 
 /// A front end over the fake.
@@ -44,8 +43,8 @@ impl Front {
         settings.validate().unwrap();
         let fake = Arc::new(Fake::default());
         let (trigger, shutdown) = ShutdownSignal::new();
-        let streams = Arc::new(Budgeted::new(&fake));
-        let front_end = FrontEnd::from_api(streams, Arc::new(StoppedClock), settings, shutdown.clone());
+        let streams = Arc::<Fake>::clone(&fake);
+        let front_end = FrontEnd::new(streams, Arc::new(StoppedClock), settings, shutdown.clone());
         Self {
             fake,
             front_end,

@@ -69,16 +69,6 @@ pub async fn render_page<T: Send + 'static>(
     Ok(rendered.await.release())
 }
 
-/// As [`render_page`], for a caller that needs the document itself.
-pub(crate) async fn page_below(
-    client: &Client,
-    subscriptions: &dyn SubscriptionApi,
-    root: Option<&Root>,
-    uri: &Uri,
-) -> Result<Value, SubscriptionFailure> {
-    render_page(client, subscriptions, root, uri, std::convert::identity).await
-}
-
 /// How many streams of each subscription the query asks for.
 pub(crate) fn max_streams(uri: &Uri) -> Result<usize, Refusal> {
     let number = Query::of(uri)
