@@ -102,11 +102,10 @@ pub mod points {
     };
 }
 pub use backup::ListedPoint;
-pub use compat::Done;
 pub use control::{BootstrapError, CommandError, DiskError, IdentityError, SharedSettings, SplitOptions, UpgradeError};
 pub use node::{
-    CloseError, MemoryBudget, Node, NodeOptions, NodeSetup, OpenError, Platform, Probe, Replay, StepJournal,
-    SubscriptionWork, Threads,
+    CloseError, MemoryBudget, Node, NodeOptions, NodeSetup, OpenError, Platform, Probe, Replay, ReplayedProposal,
+    StepJournal, SubscriptionWork, Threads,
 };
 pub use recovery::{RecoveryReport, RecoveryRequest};
 pub use repair::RepairOptions;

@@ -73,7 +73,7 @@ use crate::time::ClusterTime;
 pub use memory::MemoryBudget;
 pub use options::{CloseError, NodeOptions, NodeSetup, OpenError};
 pub use platform::{Platform, StepJournal, Threads};
-pub use probe::{Probe, Replay, SubscriptionWork};
+pub use probe::{Probe, Replay, ReplayedProposal, SubscriptionWork};
 
 /// A running node.
 pub struct Node {

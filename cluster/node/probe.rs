@@ -9,12 +9,15 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_consensus::raft::{ApplyResult, Position, Replica, ReplicaView, ReplicatedState, advance};
 use weir_journal::{Leader, LogId};
+use weir_proto::entry as pb;
 use weir_protocol::Timestamp;
+use weir_storage::command::{Command, Reply};
 use weir_storage::features::split::Phase;
 use weir_storage::features::{subscriptions, tier};
 use weir_storage::{ChildProgress, ProducerTable, StoreFiles};
 use weir_subscription::{Note, Subscription};
 
+use crate::codec::proposal_from_pb;
 use crate::control::MetaGroupState;
 use crate::disk::StoreFile;
 use crate::group::{Replies, StoreKind, StreamsState};
@@ -217,6 +220,19 @@ impl Probe {
     }
 }
 
+/// A proposal in a log entry, and its reply.
+#[derive(Debug, Clone)]
+pub struct ReplayedProposal {
+    /// The id of the front end that sent it. 0 if it is never retried.
+    pub origin: u64,
+    /// Its request id at that front end.
+    pub id: u64,
+    /// The command.
+    pub command: Command,
+    /// `None` for a retry that no caller waits for any more, or whose reply is lost.
+    pub reply: Option<Reply>,
+}
+
 /// Applies a log entry by entry, to compute the state that every replica must have.
 pub struct Replay {
     machine: Arc<dyn ReplicatedState>,
@@ -292,13 +308,28 @@ impl Replay {
         child.finish(position.encode_to_vec().into()).map_err(io::Error::other)
     }
 
-    /// Applies the next entry of the log. For a group of streams, returns its encoded batch with the replies.
-    pub(crate) fn apply_entry(&mut self, id: LogId, payload: Bytes) -> io::Result<Option<(Bytes, Replies)>> {
+    /// Applies the next entry of the log. Returns the proposals of a group of streams, with their replies.
+    ///
+    /// # Errors
+    /// When the entry is malformed, or the store fails.
+    pub fn apply(&mut self, id: LogId, payload: Bytes) -> io::Result<Vec<ReplayedProposal>> {
         let entry = advance(&mut self.position, id, payload)?;
         let command = entry.command.clone();
         let responses = self.machine.apply(vec![entry], self.position.clone())?;
         let replies = responses.into_iter().next().and_then(ApplyResult::downcast::<Replies>);
-        Ok(command.zip(replies))
+        let Some((batch, replies)) = command.zip(replies) else {
+            return Ok(Vec::new());
+        };
+        let batch = pb::Batch::decode(batch).map_err(io::Error::other)?;
+        let replayed = batch.proposals.into_iter().zip(replies).map(|(proposal, reply)| {
+            Ok(ReplayedProposal {
+                origin: batch.client,
+                id: proposal.id,
+                command: proposal_from_pb(proposal).map_err(io::Error::other)?,
+                reply,
+            })
+        });
+        replayed.collect()
     }
 
     /// The producers' states in all streams. Empty for the meta group.

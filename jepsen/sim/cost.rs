@@ -12,6 +12,8 @@ use clap::Args;
 use futures_util::future::join;
 use tokio::time::sleep;
 use turmoil::Sim;
+use weir_budget::Client;
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{Append, ContentType, Create, Lifetime, Payload, StreamName};
 
 use crate::invariant::Invariants;
@@ -126,7 +128,7 @@ async fn client(machine: Rc<Machine>, clients: Rc<Clients>) {
     let streams = loop {
         sleep(PAUSE).await;
         if let Some(node) = machine.node.borrow().as_ref().map(Arc::clone) {
-            break node.streams();
+            break node.stream_api();
         }
     };
     let names = (0..STREAMS).filter_map(|stream| StreamName::new(&format!("{}/{stream}", machine.number)).ok());
@@ -138,8 +140,9 @@ async fn client(machine: Rc<Machine>, clients: Rc<Clients>) {
         closed: false,
         fork: None,
     };
+    let (client, options) = (Client::node(), WriteOptions::default());
     for name in &names {
-        while streams.create(name, create.clone()).await.is_err() {
+        while streams.create(client, name, create.clone(), options).await.is_err() {
             sleep(PAUSE).await;
         }
     }
@@ -153,7 +156,7 @@ async fn client(machine: Rc<Machine>, clients: Rc<Clients>) {
     };
     for name in names.iter().cycle() {
         sleep(PAUSE).await;
-        if clients.appends.get().is_some() && streams.append(name, append.clone()).await.is_ok() {
+        if clients.appends.get().is_some() && streams.append(client, name, append.clone(), options).await.is_ok() {
             clients.appends.set(clients.appends.get().map(|appends| appends + 1));
         }
     }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use weir_cluster::Node;
 use weir_cluster::meta::SplitStage;
-use weir_storage::split::Phase;
+use weir_cluster::meta::internal::{Space, optional_moves};
+use weir_storage::features::split::Phase;
 
 use crate::fault::Fault;
 use crate::node::{Machine, Order};
@@ -159,7 +160,7 @@ impl Splits {
                 state.groups().len() as u64 == self.goal.get()
                     && state.splits().current.is_none()
                     && state.moves() == 0
-                    && weir_cluster::meta::plan::rebalance_moves(&state, 1).is_empty()
+                    && optional_moves(&state, &Space::default(), 1).is_empty()
             })
         })
     }

@@ -5,7 +5,7 @@ use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
 
 use weir_storage::compression::decompress;
-use weir_storage::tier::{self, Block, ObjectId};
+use weir_storage::features::tier::{self, Block, ObjectId};
 use weir_test_kit::alarms::{Injected, declare};
 use weir_test_kit::cluster::{Cluster, NODES};
 use weir_test_kit::paths::scratch;

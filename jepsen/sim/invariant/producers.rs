@@ -8,10 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weir_cluster::Done;
+use weir_cluster::ReplayedProposal;
 use weir_protocol::CreateStreamResult;
 use weir_protocol::producer::{ProducerHeaders, ProducerState};
-use weir_storage::{Op, Outcome, ProducerTable};
+use weir_storage::ProducerTable;
+use weir_storage::command::{Command, Reply, WriteReply};
 
 use super::{Checked, violated};
 
@@ -33,31 +34,38 @@ impl Producers {
     }
 
     /// Folds an entry.
-    pub(super) fn fold(&mut self, group: u64, done: &[Done]) -> Checked {
-        for done in done {
-            let is_new = done.origin == 0 || self.folded.insert((done.origin, done.id));
-            if let (true, Some(outcome)) = (is_new, &done.outcome) {
-                self.take(group, &done.op, outcome)?;
+    pub(super) fn fold(&mut self, group: u64, proposals: &[ReplayedProposal]) -> Checked {
+        for proposal in proposals {
+            let is_new = proposal.origin == 0 || self.folded.insert((proposal.origin, proposal.id));
+            if let (true, Some(reply)) = (is_new, &proposal.reply) {
+                self.take(group, &proposal.command, reply)?;
             }
         }
         Ok(())
     }
 
-    fn take(&mut self, group: u64, op: &Op, outcome: &Outcome) -> Checked {
-        match (op, outcome) {
-            (Op::If(_, op), Outcome::If(Ok(written))) => return self.take(group, op, &written.result),
-            (Op::Windowed(_, op), _) => return self.take(group, op, outcome),
-            (Op::Create(name, _) | Op::Fork(name, ..), Outcome::Create(Ok(created)))
-                if created.status == CreateStreamResult::Created =>
-            {
-                self.table.insert(name.clone(), BTreeMap::new());
+    fn take(&mut self, group: u64, command: &Command, reply: &Reply) -> Checked {
+        match (command, reply) {
+            (
+                Command::Create(create),
+                Reply::Create(WriteReply {
+                    result: Ok(created), ..
+                }),
+            ) if created.status == CreateStreamResult::Created => {
+                self.table.insert(create.name.clone(), BTreeMap::new());
             }
-            (Op::Delete(name), Outcome::Delete(Ok(()))) => {
-                self.table.remove(name);
+            (Command::Delete(delete), Reply::Delete(WriteReply { result: Ok(()), .. })) => {
+                self.table.remove(&delete.name);
             }
-            (Op::Append(name, append), Outcome::Append(Ok(appended))) => {
+            (
+                Command::Append(append),
+                Reply::Append(WriteReply {
+                    result: Ok(appended), ..
+                }),
+            ) => {
+                let name = &append.name;
                 let is_new = appended.producer.as_ref().is_some_and(|ack| !ack.duplicate);
-                if let Some(producer) = append.producer.as_ref().filter(|_| is_new) {
+                if let Some(producer) = append.request.producer.as_ref().filter(|_| is_new) {
                     let of_stream = self.table.entry(name.clone()).or_default();
                     let before = of_stream.get(&*producer.id).copied();
                     if !follows(before, producer) {
@@ -103,10 +111,11 @@ fn follows(before: Option<ProducerState>, now: &ProducerHeaders) -> bool {
 mod tests {
     use weir_protocol::producer::ProducerAck;
     use weir_protocol::{Append, Appended, Offset, StreamName};
+    use weir_storage::command::{self, Target};
 
     use super::*;
 
-    fn appended(id: u64, epoch: u64, seq: u64, duplicate: bool) -> Done {
+    fn appended(id: u64, epoch: u64, seq: u64, duplicate: bool) -> ReplayedProposal {
         let append = Append {
             producer: Some(ProducerHeaders {
                 id: "p".into(),
@@ -124,11 +133,11 @@ mod tests {
                 duplicate,
             }),
         };
-        Done {
+        ReplayedProposal {
             origin: 1,
             id,
-            op: Op::Append(name(), append),
-            outcome: Some(Outcome::Append(Ok(answer))),
+            command: command::Append::new(name(), append).into(),
+            reply: Some(Reply::Append(Target::Unchecked.reply(Ok(answer)))),
         }
     }
 

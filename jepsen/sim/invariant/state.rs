@@ -137,8 +137,8 @@ impl States {
             self.groups.insert(group, replayed);
         }
         if let Some(replayed) = self.groups.get_mut(&group) {
-            let done = replayed.replay.apply(id, payload).map_err(failed)?;
-            replayed.producers.fold(group, &done)?;
+            let proposals = replayed.replay.apply(id, payload).map_err(failed)?;
+            replayed.producers.fold(group, &proposals)?;
             replayed.entries += 1;
             replayed.applied = id.index;
             // A seed that looks only at the end needs only the last hash, and its states may be large.
