@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{self, FutureExt as _, TryFutureExt as _};
 use futures_util::stream::Stream;
-use weir_meta::internal::Command;
+use weir_meta::Command;
 use weir_proto::meta::BackupPoint;
 use weir_protocol::{Feature, StreamFault};
 use weir_storage::Export;

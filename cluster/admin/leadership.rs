@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
-use weir_meta::internal::{Command, NO_NODE_LEFT_TO_LEAD};
-use weir_meta::{GroupId, NodeId, NodeState};
+use weir_meta::{Command, GroupId, NO_NODE_LEFT_TO_LEAD, NodeId, NodeState};
 use weir_protocol::Feature;
 
 use super::status::NodeStatus;

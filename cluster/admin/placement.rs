@@ -1,8 +1,9 @@
 //! The moves that have not begun: those that wait for their turn, and those that fit nowhere.
 
 use bytesize::ByteSize;
-use weir_meta::internal::{Command, Space, groups_without_room, necessary_moves, optional_moves};
-use weir_meta::{GroupId, MetaState};
+use weir_meta::placement::Space;
+use weir_meta::plan::{groups_without_room, necessary_moves, optional_moves};
+use weir_meta::{Command, GroupId, MetaState};
 
 use super::{Admin, AdminError};
 use crate::control::{ReplicaHealth as _, in_use};
@@ -63,7 +64,7 @@ impl Admin {
         self.upgrader.survey.round(in_use(&self.state())).await;
         let before = self.groups_without_room();
         let mut state = MetaState::clone(&self.repairs.without_dead_nodes(&self.state()));
-        if state.execute(command).is_err() {
+        if state.apply(command).is_err() {
             // The meta group decides that, by a state that may be newer.
             return Ok(());
         }

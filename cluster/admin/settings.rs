@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weir_meta::internal::Command;
+use weir_meta::Command;
 use weir_proto::meta::Auth;
 use weir_protocol::Feature;
 use weir_protocol::reason::FaultReason;

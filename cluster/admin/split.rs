@@ -1,10 +1,9 @@
 //! Splits, for operators.
 
 use serde::Serialize;
-use weir_meta::internal::Command;
 use weir_meta::limits::MAX_GROUPS;
 use weir_meta::plan::next_splits;
-use weir_meta::{GroupId, MetaState, SplitStage, Unsplittable};
+use weir_meta::{Command, GroupId, MetaState, SplitStage, Unsplittable};
 use weir_proto::control as pb;
 use weir_protocol::Feature;
 
@@ -96,7 +95,7 @@ impl Admin {
         }
         let mut planned = MetaState::clone(&state);
         planned
-            .execute(command.clone())
+            .apply(command.clone())
             .map_err(|_| refused(Unsplittable::Version))?;
         let next = self.reconciler.next_split(&planned, &self.reconciler.survey.latest());
         if groups > present

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use weir_consensus::raft::ReplicaStatus;
 use weir_consensus::version::Versions;
-use weir_meta::internal::{Space, necessary_moves, optional_moves};
-use weir_meta::plan::meta_voters;
+use weir_meta::placement::Space;
+use weir_meta::plan::{meta_voters, necessary_moves, optional_moves};
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 
 use super::Admin;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use serde::Serialize;
 use weir_budget::Client;
-use weir_meta::internal::Command;
+use weir_meta::Command;
 use weir_proto::meta::Claim;
 use weir_protocol::{Feature, StreamFault, StreamName};
 use weir_storage::features::tier::{self, ObjectId, Update};

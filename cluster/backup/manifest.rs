@@ -11,8 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use weir_bucket::Folder;
 use weir_journal::RealDisk;
-use weir_meta::internal::Command;
-use weir_meta::{MetaState, TokenInfo};
+use weir_meta::{Command, MetaState, TokenInfo};
 
 use super::frames::{FrameError, Frames, HEAD_BYTES};
 use super::names::{FILE, UNFINISHED_FILE, group_name, number_of};

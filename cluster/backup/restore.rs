@@ -13,7 +13,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_bucket::Folder;
 use weir_journal::{Disk as _, RealDisk};
-use weir_meta::internal as meta;
+use weir_meta::{self as meta};
 use weir_meta::{
     Address, AddressError, Addresses, Bootstrap, ClusterId, GroupId, MetaState, NewNode, NodeId, NodeUuid, ReplicaId,
     Slot, Zone,
@@ -236,7 +236,7 @@ fn fill_data_dir(
         }],
     };
     let mut state = MetaState::new();
-    let bootstrapped = state.execute(meta::Command::Bootstrap {
+    let bootstrapped = state.apply(meta::Command::Bootstrap {
         bootstrap: bootstrap.clone(),
         is_automatic: false,
     });
@@ -272,9 +272,9 @@ fn fill_data_dir(
     if state.cluster().is_some_and(|cluster| cluster.slots != slots) {
         let command = meta::Command::SetSlots(slots.clone());
         commands.push(command.encode());
-        let upgraded = state.execute(meta::Command::Upgrade { to: bootstrap.version });
+        let upgraded = state.apply(meta::Command::Upgrade { to: bootstrap.version });
         upgraded
-            .and_then(|_| state.execute(command))
+            .and_then(|_| state.apply(command))
             .map_err(|error| unusable(error.to_string()))?;
     }
     for (group, _, store) in &stores {

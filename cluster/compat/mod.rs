@@ -1,5 +1,4 @@
 //! Released items, as adapters. Nothing else in the product uses them.
 
-mod meta;
 mod streams;
 mod subscriptions;

@@ -19,8 +19,7 @@ use thiserror::Error;
 use tokio::net::lookup_host;
 use tokio::time::Instant;
 use weir_consensus::peer::{CallError, Method, Peers, Status};
-use weir_meta::internal::Command;
-use weir_meta::{Bootstrap, ClusterId, NewNode, NodeId, NodeUuid, ReplicaId};
+use weir_meta::{Bootstrap, ClusterId, Command, NewNode, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control as pb;
 use weir_protocol::Feature;
 

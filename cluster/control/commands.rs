@@ -9,8 +9,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 use weir_consensus::peer::{Address, CallError, Method, Peers, Status, TrafficClass};
 use weir_consensus::raft::{LeaderHint, Replica, WriteError};
-use weir_meta::MetaError;
-use weir_meta::internal::{Command, Outcome, Request};
+use weir_meta::{Command, MetaError, Outcome, Request};
 use weir_proto::{control as pb, raft};
 
 use crate::limits::{COMMAND_ATTEMPT_TIMEOUT, LEADER_PAUSE};

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use weir_journal::Disk;
-use weir_meta::internal::Command;
-use weir_meta::{ClusterId, NodeId, NodeUuid, ReplicaId};
+use weir_meta::{ClusterId, Command, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control::JoinReply;
 use weir_proto::meta::Auth;
 

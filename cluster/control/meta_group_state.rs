@@ -14,8 +14,7 @@ use weir_consensus::raft::{
 };
 use weir_consensus::version::Versions;
 use weir_journal::{Disk, is_lost_name};
-use weir_meta::internal::Command;
-use weir_meta::{MetaState, StateError};
+use weir_meta::{Command, MetaState, StateError};
 use weir_proto::{control as pb, raft};
 use weir_protocol::invariant::{IS_THOROUGH, META_IS_CONSISTENT};
 use weir_storage::StoreFiles;
@@ -164,7 +163,7 @@ impl MetaGroupState {
         let Current { position, mut state } = self.current().clone();
         let apply = |entry| {
             // A command that fails changes nothing.
-            let _ = state.execute(decode_command(entry)?);
+            let _ = state.apply(decode_command(entry)?);
             Ok(())
         };
         replica.recovery.visit_commands(position.index(), apply).await?;
@@ -263,7 +262,7 @@ impl ReplicatedState for MetaGroupState {
             if let Some(version) = version_set_by(&command) {
                 check_version(version, self.newest_version)?;
             }
-            let reply = match current.state.execute(command) {
+            let reply = match current.state.apply(command) {
                 Ok(outcome) => pb::meta_reply::Reply::Outcome(outcome.encode().into()),
                 Err(error) => pb::meta_reply::Reply::Error(error.encode().into()),
             };

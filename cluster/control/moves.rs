@@ -8,9 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weir_consensus::raft::ReplicaStatus;
-use weir_meta::internal::Command;
 use weir_meta::plan::is_stranded;
-use weir_meta::{GroupId, GroupInfo, MetaState, NodeId, Replica, ReplicaId};
+use weir_meta::{Command, GroupId, GroupInfo, MetaState, NodeId, Replica, ReplicaId};
 
 use super::reconcile::{Reconciler, all_voters, is_caught_up};
 use crate::replicas::calls::{

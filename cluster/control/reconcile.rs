@@ -10,9 +10,9 @@ use std::time::Duration;
 use weir_consensus::limits::CAUGHT_UP_ENTRIES;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::{ExpectedMembership, ReplicaStatus, rest};
-use weir_meta::internal::{Command, NodeSpace, Space, StartMove, optional_moves, startable_moves};
-use weir_meta::plan::{may_remove, meta_voters};
-use weir_meta::{GroupId, MetaState, NodeId, NodeState, ReplicaId};
+use weir_meta::placement::{NodeSpace, Space};
+use weir_meta::plan::{may_remove, meta_voters, optional_moves, startable_moves};
+use weir_meta::{Command, GroupId, MetaState, NodeId, NodeState, ReplicaId, StartMove};
 use weir_proto::control::{ReplicaProblem, SpaceReport, TierReport};
 use weir_protocol::Feature;
 

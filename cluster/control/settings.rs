@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_consensus::raft::rest;
-use weir_meta::MetaState;
-use weir_meta::internal::Command;
+use weir_meta::{Command, MetaState};
 use weir_proto::control as pb;
 use weir_proto::meta::Auth;
 use weir_protocol::Feature;

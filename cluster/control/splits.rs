@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use weir_meta::internal::Command;
 use weir_meta::plan::next_splits;
-use weir_meta::{GroupId, MetaState, NodeState};
+use weir_meta::{Command, GroupId, MetaState, NodeState};
 use weir_proto::control::TierReport;
 use weir_protocol::Feature;
 

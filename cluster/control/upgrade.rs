@@ -6,8 +6,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::Instant;
 use weir_consensus::version::Compatibility;
-use weir_meta::MetaState;
-use weir_meta::internal::Command;
+use weir_meta::{Command, MetaState};
 
 use super::commands::{CommandError, Commands};
 use super::meta_group_state::MetaGroupState;

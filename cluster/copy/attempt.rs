@@ -13,7 +13,7 @@ use prost::Message as _;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_journal::ReplicaKey;
-use weir_meta::internal::copy_bytes;
+use weir_meta::placement::copy_bytes;
 use weir_proto::control::{self as pb, copy_request::Request};
 use weir_proto::raft::Applied;
 use weir_storage::{ScrubCursor, StorageError};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weir_meta::internal::copy_bytes;
+use weir_meta::placement::copy_bytes;
 
 use crate::disk::Room;
 use crate::limits::COPY_SESSION_TIMEOUT;

@@ -17,7 +17,6 @@
 //! | `ids`, `address` | ids, network addresses, zones |
 //! | `encode/` | encoding for disk and network |
 //! | `limits` | fixed limits |
-//! | `compat/` | released items that the product no longer uses |
 //! | `tests/` | random histories, and stored bytes that must not change |
 //!
 //! Invariants (`README.md` explains them):
@@ -31,7 +30,6 @@ pub mod address;
 mod apply;
 pub mod check;
 pub mod command;
-mod compat;
 pub mod encode;
 mod hashing;
 mod history;
@@ -47,8 +45,9 @@ mod tokens;
 
 pub use address::{Address, AddressError, Addresses, Zone};
 pub use check::StateError;
-pub use command::{Bootstrap, BootstrapRefusal, MetaError, NewNode, Reason};
-pub use compat::{Detail, ExtendedCommand, HistoryCommand, LeadershipCommand, MetaCommand, MetaOutcome, SplitCommand};
+pub use command::error::{BootstrapRefusal, MetaError, NO_NODE_LEFT_TO_LEAD, Reason};
+pub use command::reply::{Outcome, Registered, Reply, Request};
+pub use command::request::{Bootstrap, Command, NewNode, ReplaceNode, StartMove};
 pub use encode::DecodeError;
 pub use hashing::HASH_VERSION;
 pub use history::{is_later, recoveries};
@@ -60,15 +59,3 @@ pub use state::{
     TOKENS_VERSION,
 };
 pub use tokens::TokenInfo;
-
-/// The commands as Weir's other crates use them. This is internal, and no stable interface.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::command::error::NO_NODE_LEFT_TO_LEAD;
-    pub use crate::command::reply::{Outcome, Registered, Reply, Request};
-    pub use crate::command::request::{Command, ReplaceNode, StartMove};
-    pub use crate::placement::space::{NodeSpace, Space, copy_bytes};
-    pub use crate::plan::dead::startable_moves;
-    pub use crate::plan::moves::{groups_without_room, necessary_moves};
-    pub use crate::plan::rebalance::optional_moves;
-}

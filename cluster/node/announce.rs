@@ -6,8 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use weir_consensus::peer::{Method, Peers};
-use weir_meta::internal::Command;
-use weir_meta::{Address, Addresses, MetaError, NewNode, NodeId};
+use weir_meta::{Address, Addresses, Command, MetaError, NewNode, NodeId};
 use weir_proto::control::HelloReply;
 
 use crate::background::Backoff;

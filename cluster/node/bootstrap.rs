@@ -4,8 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use tokio::sync::watch as signal;
-use weir_meta::internal::Command;
-use weir_meta::{MetaState, NewNode, NodeId, Zone};
+use weir_meta::{Command, MetaState, NewNode, NodeId, Zone};
 
 use super::data_directory::DataDirectory;
 use super::options::{NodeOptions, OpenError};
@@ -96,7 +95,7 @@ pub(super) fn check_restored_stores(data_dir: &DataDirectory, member: &Member) -
     }
     let command = Command::decode(&member.bootstrap).map_err(bootstrap_error)?;
     let mut state = MetaState::new();
-    state.execute(command).map_err(bootstrap_error)?;
+    state.apply(command).map_err(bootstrap_error)?;
     let groups_dir = data_dir.dir.join(GROUPS_DIR);
     for (group, info) in state.groups() {
         for replica in &info.replicas {

@@ -12,8 +12,7 @@ use weir_consensus::peer::{
 };
 use weir_consensus::raft::{Appends, ExpectedMembership, Replica, WriteError};
 use weir_consensus::version::Compatibility;
-use weir_meta::internal::{Command, Registered};
-use weir_meta::{GroupId, MetaError, MetaState, NodeId, NodeState};
+use weir_meta::{Command, GroupId, MetaError, MetaState, NodeId, NodeState, Registered};
 use weir_proto::control as pb;
 use weir_proto::peer::Frame;
 use weir_protocol::Timestamp;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use prost::Message as _;
-use weir_meta::internal::Command;
-use weir_meta::{MetaState, NewNode, NodeId, NodeState, NodeUuid};
+use weir_meta::{Command, MetaState, NewNode, NodeId, NodeState, NodeUuid};
 use weir_mutant::Mutant;
 use weir_proto::control::{self as pb, rejoin_reply::Verdict};
 use weir_protocol::Feature;
@@ -197,7 +196,7 @@ mod tests {
             nodes: (1..=nodes).map(|number| node(number, number)).collect(),
         };
         state
-            .execute(Command::Bootstrap {
+            .apply(Command::Bootstrap {
                 bootstrap,
                 is_automatic: false,
             })
@@ -225,7 +224,7 @@ mod tests {
         let verdict = |state: &MetaState, successor| check_state(state, NodeUuid(2), &successor);
         assert!(matches!(verdict(&state, node(9, 3)), Err(Objection::Wait(_))));
         assert_eq!(verdict(&state, node(9, 7)), Ok(Some(NodeId(2))));
-        state.execute(Command::RegisterNode(node(9, 2))).unwrap();
+        state.apply(Command::RegisterNode(node(9, 2))).unwrap();
         assert_eq!(verdict(&state, node(9, 2)), Ok(Some(NodeId(2))));
         assert!(matches!(verdict(&state, node(10, 2)), Err(Objection::Refuse(_))));
     }

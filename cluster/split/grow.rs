@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use weir_meta::internal::Command;
-use weir_meta::{GroupId, MetaState};
+use weir_meta::{Command, GroupId, MetaState};
 use weir_protocol::StreamFault;
 
 use super::{Splitter, slot_set};

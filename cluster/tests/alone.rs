@@ -1,7 +1,7 @@
 //! Forcing a new cluster, and disks that must not be used.
 
 use futures_util::future::join_all;
-use weir_cluster::meta::{MetaCommand, NodeId};
+use weir_cluster::meta::{Command, NodeId};
 use weir_cluster::{DiskError, Node, OpenError};
 use weir_test_kit::wait::eventually_async;
 
@@ -185,7 +185,7 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
     let third = places[2].open(|_| {}).await.unwrap();
     until_led(&third).await;
     let _spare = spare.open(move |options| options.join = join).await.unwrap();
-    third.admin().run(&MetaCommand::SetDraining(first)).await.unwrap();
+    third.admin().execute(Command::SetDraining(first)).await.unwrap();
     eventually_async("the first node is replaced", || async {
         let group = third.admin().groups().await.remove(0);
         group.change.is_none() && group.replicas.iter().all(|replica| replica.node != first.0)

@@ -7,8 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use weir_cluster::meta::NodeId;
-use weir_cluster::meta::internal::Command;
+use weir_cluster::meta::{Command, NodeId};
 use weir_cluster::{AdminError, Node, NodeSetup, NotReady, RepairOptions};
 use weir_journal::{Capacity, Disk, DiskFile, Metadata, RealDisk};
 use weir_protocol::Consistency;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weir_cluster::meta::{GroupId, MetaCommand, NodeId};
+use weir_cluster::meta::{Command, GroupId, NodeId, StartMove};
 use weir_cluster::{GroupStatus, Node};
 use weir_protocol::Consistency;
 use weir_test_kit::wait::eventually_async;
@@ -99,14 +99,14 @@ async fn replica_move_and_decommission_complete() {
     .await;
     // The first node is removed for good.
     let leaving = NodeId(nodes[0].admin().status().await.answered_by);
-    fourth.admin().run(&MetaCommand::SetDraining(leaving)).await.unwrap();
+    fourth.admin().execute(Command::SetDraining(leaving)).await.unwrap();
     eventually_async("nothing is in the way of removing the node", || async {
         let nodes = fourth.admin().nodes();
         let leaving = nodes.iter().find(|node| node.id == leaving.0).unwrap();
         leaving.in_the_way.as_ref().is_some_and(Vec::is_empty)
     })
     .await;
-    fourth.admin().run(&MetaCommand::RemoveNode(leaving)).await.unwrap();
+    fourth.admin().execute(Command::RemoveNode(leaving)).await.unwrap();
     nodes[0].close().await.unwrap();
     for stream in 0..10 {
         let stream = format!("s/{stream}");
@@ -140,7 +140,7 @@ async fn leadership_transfer_on_request() {
     assert!(
         nodes[0]
             .admin()
-            .run(&MetaCommand::StartMove {
+            .execute(StartMove {
                 group: GroupId(group.id),
                 from: None,
                 to: None,
@@ -202,7 +202,7 @@ async fn decommission_during_move_keeps_quorum() {
     let id = NodeId(fourth.admin().status().await.answered_by);
     // The delays range from the first step of the first move to the last step of the second.
     for delay_ms in [0, 400, 800, 1200, 1600, 2000] {
-        nodes[0].admin().run(&MetaCommand::SetActive(id)).await.unwrap();
+        nodes[0].admin().execute(Command::SetActive(id)).await.unwrap();
         eventually_async("something moves to the new node", || async {
             let groups = nodes[0].admin().groups().await;
             groups
@@ -211,7 +211,7 @@ async fn decommission_during_move_keeps_quorum() {
         })
         .await;
         tokio::time::sleep(Duration::from_millis(delay_ms)).await;
-        nodes[0].admin().run(&MetaCommand::SetDraining(id)).await.unwrap();
+        nodes[0].admin().execute(Command::SetDraining(id)).await.unwrap();
         eventually_async("all groups are as they should be without it", || async {
             let groups = nodes[0].admin().groups().await;
             let mut replicas = groups.iter().flat_map(|group| &group.replicas);
@@ -219,7 +219,7 @@ async fn decommission_during_move_keeps_quorum() {
         })
         .await;
     }
-    nodes[0].admin().run(&MetaCommand::RemoveNode(id)).await.unwrap();
+    nodes[0].admin().execute(Command::RemoveNode(id)).await.unwrap();
     fourth.close().await.unwrap();
     replicas_are_equal(&nodes).await;
     for stream in 0..10 {

@@ -1,7 +1,7 @@
 //! Subscriptions whose owner's token is revoked.
 
 use weir_cluster::Node;
-use weir_cluster::meta::{MetaCommand, TokenInfo};
+use weir_cluster::meta::{Command, TokenInfo};
 use weir_protocol::Consistency;
 use weir_subscription::{Acknowledgement, Claimed, Code, Config, Owner, Refusal, parse_streams};
 use weir_test_kit::wait::eventually_async;
@@ -17,14 +17,14 @@ async fn create_token(node: &Node, grants: &[&str]) {
     };
     let name = "web".to_owned();
     node.admin()
-        .run(&MetaCommand::CreateToken { name, token })
+        .execute(Command::CreateToken { name, token })
         .await
         .unwrap();
 }
 
 async fn revoke_token(node: &Node) {
     node.admin()
-        .run(&MetaCommand::RevokeToken("web".to_owned()))
+        .execute(Command::RevokeToken("web".to_owned()))
         .await
         .unwrap();
 }

@@ -4,8 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use weir_meta::MetaState;
-use weir_meta::internal::Command;
+use weir_meta::{Command, MetaState};
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{Feature, StreamFault};
 

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use weir_bucket::{BucketError, WRITE_INTERVAL};
 use weir_consensus::raft::rest;
-use weir_meta::internal::Command;
+use weir_meta::Command;
 use weir_proto::meta::{Claim, Marker, Markers};
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{Feature, StreamFault};

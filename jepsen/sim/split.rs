@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use weir_cluster::Node;
 use weir_cluster::meta::SplitStage;
-use weir_cluster::meta::internal::{Space, optional_moves};
+use weir_cluster::meta::placement::Space;
+use weir_cluster::meta::plan::optional_moves;
 use weir_storage::features::split::Phase;
 
 use crate::fault::Fault;

@@ -24,8 +24,7 @@ impl MetaState {
     ///
     /// # Errors
     /// Why the command failed. The state is then unchanged.
-    #[doc(hidden)]
-    pub fn execute(&mut self, command: Command) -> Result<Outcome, MetaError> {
+    pub fn apply(&mut self, command: Command) -> Result<Outcome, MetaError> {
         self.check_supported(&command)?;
         // Works on a copy, so that an error never leaves a partial change. Commands are rare, and states are small.
         let mut next = self.clone();

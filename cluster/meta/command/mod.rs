@@ -6,5 +6,3 @@ pub(crate) mod request;
 
 pub use error::{BootstrapRefusal, MetaError, Reason};
 pub use request::{Bootstrap, NewNode};
-
-pub use crate::compat::{Detail, MetaCommand, MetaOutcome};

@@ -63,7 +63,6 @@ macro_rules! coded {
         }
     };
 }
-pub(crate) use coded;
 
 coded!(MetaState, pb::State);
 coded!(Command, pb::Command);

@@ -50,7 +50,7 @@ pub fn necessary_moves(state: &MetaState, space: &Space, max_parallel: usize) ->
         // Later choices must take its effect on the load into account.
         if let Some(command) = plan_move(&after, &space, group)
             && let Some(to) = command.to
-            && after.execute(Command::StartMove(command)).is_ok()
+            && after.apply(Command::StartMove(command)).is_ok()
         {
             space.take(group, to);
             commands.push(command);

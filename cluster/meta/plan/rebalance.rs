@@ -24,7 +24,7 @@ pub fn optional_moves(state: &MetaState, space: &Space, max_parallel: usize) -> 
         let Some(command) = best_move(&after, &space) else {
             break;
         };
-        if after.execute(Command::StartMove(command)).is_err() {
+        if after.apply(Command::StartMove(command)).is_err() {
             break;
         }
         if let Some(to) = command.to {

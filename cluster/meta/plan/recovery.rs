@@ -416,7 +416,7 @@ impl<'a> Planner<'a> {
                 }
             };
             // Neither fails in a state that has a split.
-            let _ = self.state.execute(command);
+            let _ = self.state.apply(command);
             if self.state.group(split.child).is_some()
                 && parent.is_some_and(|parent| !has_dropped(parent.report, &leaving))
             {

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use weir_meta::limits::{MAX_GROUPS, MAX_NODES, MAX_REPLICATION_FACTOR};
 use weir_meta::{
-    BootstrapRefusal, ClusterId, Detail, ExtendedCommand, GroupId, HistoryCommand, MetaCommand, MetaError, MetaState,
-    NEWEST_VERSION, NodeId, NodeState, NodeUuid, Reason, ReplicaId,
+    BootstrapRefusal, ClusterId, Command, GroupId, MetaError, MetaState, NEWEST_VERSION, NodeId, NodeState, NodeUuid,
+    Reason, Registered, ReplaceNode, ReplicaId, Reply, StartMove,
 };
 use weir_proto::meta::BackupPoint;
 
-use crate::support::{addresses, bootstrap, bootstrapped, finish_all, ids, node, nodes_of, on_host, register};
+use crate::support::{addresses, bootstrap, bootstrapped, finish_all, ids, manual, node, nodes_of, on_host, register};
 
-fn refused(state: &mut MetaState, command: MetaCommand) -> MetaError {
+fn refused(state: &mut MetaState, command: Command) -> MetaError {
     let before = state.clone();
     let error = state.apply(command).unwrap_err();
     assert_eq!(*state, before);
@@ -19,12 +19,12 @@ fn refused(state: &mut MetaState, command: MetaCommand) -> MetaError {
 }
 
 /// Applies a command that changes nothing.
-fn repeated(state: &mut MetaState, command: MetaCommand) -> Detail {
+fn repeated(state: &mut MetaState, command: Command) -> Reply {
     let before = state.clone();
     let outcome = state.apply(command).unwrap();
     assert_eq!(*state, before);
     assert_eq!(outcome.version, before.version());
-    outcome.detail
+    outcome.reply
 }
 
 fn state_of(state: &MetaState, node: u64) -> NodeState {
@@ -35,11 +35,11 @@ fn state_of(state: &MetaState, node: u64) -> NodeState {
 fn bootstrap_happens_once() {
     let mut state = MetaState::new();
     assert_eq!(
-        refused(&mut state, MetaCommand::SetActive(NodeId(1))),
+        refused(&mut state, Command::SetActive(NodeId(1))),
         MetaError::NotBootstrapped
     );
     let command = bootstrap(16, 3, &["a", "b", "c"]);
-    let outcome = state.apply(MetaCommand::Bootstrap(command.clone())).unwrap();
+    let outcome = state.apply(manual(command.clone())).unwrap();
     assert_eq!((outcome.version, state.version()), (1, 1));
     state.check().unwrap();
     assert_eq!(state.groups().len(), 16);
@@ -53,10 +53,7 @@ fn bootstrap_happens_once() {
         state.cluster().map(|c| c.slots.group(weir_meta::slot_of("events")))
     );
 
-    assert_eq!(
-        repeated(&mut state, MetaCommand::Bootstrap(command.clone())),
-        Detail::Done
-    );
+    assert_eq!(repeated(&mut state, manual(command.clone())), Reply::Done);
     let another = [
         bootstrap(15, 3, &["a", "b", "c"]),
         bootstrap(16, 2, &["a", "b", "c"]),
@@ -72,13 +69,13 @@ fn bootstrap_happens_once() {
         },
     ];
     for another in another {
-        let error = refused(&mut state, MetaCommand::Bootstrap(another));
+        let error = refused(&mut state, manual(another));
         assert_eq!(error, MetaError::AlreadyBootstrapped(crate::support::CLUSTER));
     }
     // A repeated bootstrap is recognized even if the cluster has changed since.
     register(&mut state, on_host(1, 77, "a"));
     register(&mut state, node(4, "a"));
-    assert_eq!(repeated(&mut state, MetaCommand::Bootstrap(command)), Detail::Done);
+    assert_eq!(repeated(&mut state, manual(command)), Reply::Done);
 }
 
 #[test]
@@ -111,7 +108,7 @@ fn bootstrap_refuses_invalid_settings() {
     ];
     for (command, why) in cases {
         assert_eq!(
-            refused(&mut MetaState::new(), MetaCommand::Bootstrap(command)),
+            refused(&mut MetaState::new(), manual(command)),
             MetaError::Bootstrap(why)
         );
     }
@@ -121,19 +118,19 @@ fn bootstrap_refuses_invalid_settings() {
 fn register_adds_or_updates_node() {
     let mut state = bootstrapped(2, 3, &["a"]);
     let version = state.version();
-    let new = state.apply(MetaCommand::RegisterNode(node(2, "b"))).unwrap();
-    let expected = Detail::Registered {
+    let new = state.apply(Command::RegisterNode(node(2, "b"))).unwrap();
+    let expected = Reply::Registered(Registered {
         node: NodeId(2),
         meta_replica: ReplicaId(4),
         lost: None,
-    };
-    assert_eq!((new.version, &new.detail), (version + 1, &expected));
-    assert_eq!(repeated(&mut state, MetaCommand::RegisterNode(node(2, "b"))), expected);
+    });
+    assert_eq!((new.version, &new.reply), (version + 1, &expected));
+    assert_eq!(repeated(&mut state, Command::RegisterNode(node(2, "b"))), expected);
     // The node restarts at another address.
     assert_eq!(register(&mut state, on_host(2, 22, "c")), NodeId(2));
     assert_eq!(state.node(NodeId(2)).unwrap().addresses, addresses(22));
     assert_eq!(
-        refused(&mut state, MetaCommand::RegisterNode(on_host(0, 5, ""))),
+        refused(&mut state, Command::RegisterNode(on_host(0, 5, ""))),
         MetaError::NilUuid
     );
 }
@@ -141,8 +138,8 @@ fn register_adds_or_updates_node() {
 #[test]
 fn register_at_known_address_marks_old_node_lost() {
     let mut state = bootstrapped(2, 3, &["a", "b", "c"]);
-    let outcome = state.apply(MetaCommand::RegisterNode(on_host(99, 2, "b"))).unwrap();
-    let Detail::Registered { node: new, lost, .. } = outcome.detail else {
+    let outcome = state.apply(Command::RegisterNode(on_host(99, 2, "b"))).unwrap();
+    let Reply::Registered(Registered { node: new, lost, .. }) = outcome.reply else {
         panic!("{outcome:?}")
     };
     assert_eq!((new, lost), (NodeId(4), Some(NodeId(2))));
@@ -157,7 +154,7 @@ fn register_at_known_address_marks_old_node_lost() {
 #[test]
 fn lost_draining_node_returns_draining() {
     let mut state = bootstrapped(2, 3, &["a", "b", "c"]);
-    state.apply(MetaCommand::SetDraining(NodeId(2))).unwrap();
+    state.apply(Command::SetDraining(NodeId(2))).unwrap();
     register(&mut state, on_host(99, 2, "b"));
     assert_eq!(state_of(&state, 2), NodeState::Lost { draining: true });
     register(&mut state, on_host(2, 22, "b"));
@@ -168,32 +165,32 @@ fn lost_draining_node_returns_draining() {
 fn removed_node_is_refused_by_commands() {
     let mut state = bootstrapped(2, 3, &["a"]);
     let second = register(&mut state, node(2, ""));
-    state.apply(MetaCommand::SetDraining(second)).unwrap();
-    state.apply(MetaCommand::RemoveNode(second)).unwrap();
-    assert_eq!(repeated(&mut state, MetaCommand::RemoveNode(second)), Detail::Done);
+    state.apply(Command::SetDraining(second)).unwrap();
+    state.apply(Command::RemoveNode(second)).unwrap();
+    assert_eq!(repeated(&mut state, Command::RemoveNode(second)), Reply::Done);
     let error = MetaError::NodeRemoved(second);
     for command in [
-        MetaCommand::RegisterNode(node(2, "")),
-        MetaCommand::SetActive(second),
-        MetaCommand::SetDraining(second),
-        MetaCommand::ReplaceNode {
+        Command::RegisterNode(node(2, "")),
+        Command::SetActive(second),
+        Command::SetDraining(second),
+        Command::ReplaceNode(ReplaceNode {
             old: second,
             new: NodeId(1),
-        },
-        MetaCommand::ReplaceNode {
+        }),
+        Command::ReplaceNode(ReplaceNode {
             old: NodeId(1),
             new: second,
-        },
-        MetaCommand::UpdateNode {
+        }),
+        Command::UpdateNode {
             node: second,
             addresses: addresses(5),
             zone: "".parse().unwrap(),
         },
-        MetaCommand::StartMove {
+        Command::StartMove(StartMove {
             group: GroupId(1),
             from: None,
             to: Some(second),
-        },
+        }),
     ] {
         assert_eq!(refused(&mut state, command), error);
     }
@@ -204,7 +201,7 @@ fn removed_node_is_refused_by_commands() {
 #[test]
 fn update_node_changes_addresses_and_zone() {
     let mut state = bootstrapped(2, 3, &["a", "b"]);
-    let update = |node, host| MetaCommand::UpdateNode {
+    let update = |node, host| Command::UpdateNode {
         node: NodeId(node),
         addresses: addresses(host),
         zone: "z".parse().unwrap(),
@@ -229,39 +226,39 @@ fn move_from_start_to_finish() {
     let fourth = register(&mut state, node(4, "b"));
     let group = GroupId(1);
     let old = state.group(group).unwrap().replica_on(NodeId(2)).unwrap().id;
-    let start = MetaCommand::StartMove {
+    let start = Command::StartMove(StartMove {
         group,
         from: Some(old),
         to: Some(fourth),
-    };
+    });
     let outcome = state.apply(start.clone()).unwrap();
-    let Detail::MoveStarted { change, .. } = outcome.detail.clone() else {
+    let Reply::MoveStarted(_, change) = outcome.reply.clone() else {
         panic!("{outcome:?}")
     };
     assert_eq!(change.started_version, outcome.version);
-    assert_eq!(repeated(&mut state, start), outcome.detail);
+    assert_eq!(repeated(&mut state, start), outcome.reply);
     assert_eq!(nodes_of(&state, group), [1, 2, 3].map(NodeId).into());
-    let another = MetaCommand::StartMove {
+    let another = Command::StartMove(StartMove {
         group,
         from: None,
         to: Some(fourth),
-    };
+    });
     assert_eq!(refused(&mut state, another), MetaError::MoveUnderWay(group));
 
     let before: BTreeSet<_> = state.group(group).unwrap().replicas.iter().map(|r| r.id).collect();
-    let early = MetaCommand::FinishMove {
+    let early = Command::FinishMove {
         group,
         replicas: before.clone(),
     };
     assert_eq!(refused(&mut state, early), MetaError::OtherMove(group));
-    let finish = MetaCommand::FinishMove {
+    let finish = Command::FinishMove {
         group,
         replicas: ids(state.group(group).unwrap()),
     };
     state.apply(finish.clone()).unwrap();
     assert_eq!(nodes_of(&state, group), [1, 3, 4].map(NodeId).into());
     repeated(&mut state, finish);
-    let late = MetaCommand::FinishMove {
+    let late = Command::FinishMove {
         group,
         replicas: before,
     };
@@ -275,15 +272,15 @@ fn abort_move_clears_move_and_uses_up_replica_id() {
     let fourth = register(&mut state, node(4, "b"));
     let group = GroupId(1);
     let old = state.group(group).unwrap().replicas[0].id;
-    let start = MetaCommand::StartMove {
+    let start = Command::StartMove(StartMove {
         group,
         from: Some(old),
         to: Some(fourth),
-    };
+    });
     let change = |state: &MetaState| state.group(group).unwrap().change.unwrap();
     state.apply(start.clone()).unwrap();
     let (first, wanted) = (change(&state), ids(state.group(group).unwrap()));
-    let abort = MetaCommand::AbortMove {
+    let abort = Command::AbortMove {
         group,
         started_version: first.started_version,
     };
@@ -293,7 +290,7 @@ fn abort_move_clears_move_and_uses_up_replica_id() {
     assert!(change(&state).to.unwrap().id > first.to.unwrap().id);
     // A late command of the first move's driver does not affect the second move.
     assert_eq!(refused(&mut state, abort), MetaError::OtherMove(group));
-    let finish = MetaCommand::FinishMove {
+    let finish = Command::FinishMove {
         group,
         replicas: wanted,
     };
@@ -306,7 +303,7 @@ fn invalid_moves_are_refused() {
     let group = GroupId(1);
     let fourth = register(&mut state, node(4, ""));
     let replica = state.group(group).unwrap().replicas[0];
-    let start = |from: Option<ReplicaId>, to: Option<NodeId>| MetaCommand::StartMove { group, from, to };
+    let start = |from: Option<ReplicaId>, to: Option<NodeId>| Command::StartMove(StartMove { group, from, to });
     assert_eq!(refused(&mut state, start(None, None)), MetaError::EmptyMove);
     assert_eq!(refused(&mut state, start(None, Some(fourth))), MetaError::Full(group));
     assert_eq!(
@@ -324,7 +321,7 @@ fn invalid_moves_are_refused() {
         refused(&mut state, start(Some(replica.id), Some(NodeId(9)))),
         MetaError::UnknownNode(NodeId(9))
     );
-    state.apply(MetaCommand::SetDraining(fourth)).unwrap();
+    state.apply(Command::SetDraining(fourth)).unwrap();
     assert_eq!(
         refused(&mut state, start(Some(replica.id), Some(fourth))),
         MetaError::NodeState {
@@ -333,18 +330,18 @@ fn invalid_moves_are_refused() {
         }
     );
     for group in [GroupId::META, GroupId(2)] {
-        let command = MetaCommand::StartMove {
+        let command = Command::StartMove(StartMove {
             group,
             from: None,
             to: Some(fourth),
-        };
+        });
         assert_eq!(refused(&mut state, command), MetaError::UnknownGroup(group));
-        let command = MetaCommand::FinishMove {
+        let command = Command::FinishMove {
             group,
             replicas: BTreeSet::new(),
         };
         assert_eq!(refused(&mut state, command), MetaError::UnknownGroup(group));
-        let command = MetaCommand::AbortMove {
+        let command = Command::AbortMove {
             group,
             started_version: 1,
         };
@@ -359,10 +356,12 @@ fn move_keeps_last_replica_in_use() {
     let on = |state: &MetaState, node| state.group(group).unwrap().replica_on(NodeId(node)).unwrap().id;
     register(&mut state, on_host(99, 2, "b"));
     let (kept, lost) = (on(&state, 1), on(&state, 2));
-    let remove = |from| MetaCommand::StartMove {
-        group,
-        from: Some(from),
-        to: None,
+    let remove = |from| {
+        Command::StartMove(StartMove {
+            group,
+            from: Some(from),
+            to: None,
+        })
     };
     assert_eq!(refused(&mut state, remove(kept)), MetaError::LastReplica(group));
     state.apply(remove(lost)).unwrap();
@@ -376,7 +375,7 @@ fn remove_needs_empty_node() {
     let group = GroupId(1);
     let third = NodeId(3);
     let replica = state.group(group).unwrap().replica_on(third).unwrap().id;
-    let refusal = |state: &mut MetaState| match refused(state, MetaCommand::RemoveNode(third)) {
+    let refusal = |state: &mut MetaState| match refused(state, Command::RemoveNode(third)) {
         MetaError::NotRemovable { reasons, .. } => reasons,
         error => panic!("{error}"),
     };
@@ -384,18 +383,18 @@ fn remove_needs_empty_node() {
         refusal(&mut state),
         [Reason::Active, Reason::MetaVoter, Reason::Stuck { group, replica }]
     );
-    state.apply(MetaCommand::SetDraining(third)).unwrap();
+    state.apply(Command::SetDraining(third)).unwrap();
     let fourth = register(&mut state, node(4, ""));
     assert_eq!(
         refusal(&mut state),
         [Reason::MetaVoter, Reason::Hosts { group, replica }]
     );
     state
-        .apply(MetaCommand::StartMove {
+        .apply(Command::StartMove(StartMove {
             group,
             from: Some(replica),
             to: Some(fourth),
-        })
+        }))
         .unwrap();
     assert_eq!(
         refusal(&mut state),
@@ -404,11 +403,11 @@ fn remove_needs_empty_node() {
     finish_all(&mut state);
     assert_eq!(refusal(&mut state), [Reason::MetaVoter]);
     let voters = weir_meta::plan::meta_voters(&state, state.meta_voters());
-    state.apply(MetaCommand::RecordMetaVoters(voters)).unwrap();
-    state.apply(MetaCommand::RemoveNode(third)).unwrap();
+    state.apply(Command::RecordMetaVoters(voters)).unwrap();
+    state.apply(Command::RemoveNode(third)).unwrap();
     assert_eq!(state_of(&state, 3), NodeState::Removed);
     assert_eq!(
-        refused(&mut state, MetaCommand::RemoveNode(NodeId(9))),
+        refused(&mut state, Command::RemoveNode(NodeId(9))),
         MetaError::UnknownNode(NodeId(9))
     );
     state.check().unwrap();
@@ -420,15 +419,15 @@ fn remove_refuses_move_target() {
     let second = register(&mut state, node(2, ""));
     let group = GroupId(1);
     state
-        .apply(MetaCommand::StartMove {
+        .apply(Command::StartMove(StartMove {
             group,
             from: None,
             to: Some(second),
-        })
+        }))
         .unwrap();
-    state.apply(MetaCommand::SetDraining(second)).unwrap();
+    state.apply(Command::SetDraining(second)).unwrap();
     let replica = state.group(group).unwrap().incoming().unwrap().id;
-    let error = refused(&mut state, MetaCommand::RemoveNode(second));
+    let error = refused(&mut state, Command::RemoveNode(second));
     let reasons = vec![Reason::MoveTarget { group, replica }];
     assert_eq!(error, MetaError::NotRemovable { node: second, reasons });
 }
@@ -441,32 +440,32 @@ fn replace_drains_node_and_starts_moves() {
     let busy = GroupId(2);
     let from = state.group(busy).unwrap().replica_on(NodeId(1)).unwrap().id;
     state
-        .apply(MetaCommand::StartMove {
+        .apply(Command::StartMove(StartMove {
             group: busy,
             from: Some(from),
             to: Some(fourth),
-        })
+        }))
         .unwrap();
-    let replace = MetaCommand::ReplaceNode {
+    let replace = Command::ReplaceNode(ReplaceNode {
         old: NodeId(3),
         new: fourth,
-    };
+    });
     let outcome = state.apply(replace.clone()).unwrap();
-    assert_eq!(outcome.detail, Detail::Replacing([1, 3, 4].map(GroupId).into()));
+    assert_eq!(outcome.reply, Reply::Replacing([1, 3, 4].map(GroupId).into()));
     assert_eq!(state_of(&state, 3), NodeState::Draining);
     assert_eq!(state.node(NodeId(3)).unwrap().replaced_by, Some(fourth));
-    assert_eq!(repeated(&mut state, replace), Detail::Replacing(BTreeSet::new()));
+    assert_eq!(repeated(&mut state, replace), Reply::Replacing(BTreeSet::new()));
     finish_all(&mut state);
     assert_eq!(nodes_of(&state, GroupId(1)), [1, 2, 4].map(NodeId).into());
 
-    state.apply(MetaCommand::SetActive(NodeId(3))).unwrap();
+    state.apply(Command::SetActive(NodeId(3))).unwrap();
     assert_eq!(state.node(NodeId(3)).unwrap().replaced_by, None);
-    let same = MetaCommand::ReplaceNode {
+    let same = Command::ReplaceNode(ReplaceNode {
         old: fourth,
         new: fourth,
-    };
+    });
     assert_eq!(refused(&mut state, same), MetaError::SameNode);
-    state.apply(MetaCommand::SetDraining(fourth)).unwrap();
+    state.apply(Command::SetDraining(fourth)).unwrap();
     let draining = MetaError::NodeState {
         node: fourth,
         state: NodeState::Draining,
@@ -474,10 +473,10 @@ fn replace_drains_node_and_starts_moves() {
     assert_eq!(
         refused(
             &mut state,
-            MetaCommand::ReplaceNode {
+            Command::ReplaceNode(ReplaceNode {
                 old: NodeId(1),
                 new: fourth
-            }
+            })
         ),
         draining
     );
@@ -488,19 +487,21 @@ fn remove_clears_replaced_by() {
     let mut state = bootstrapped(1, 1, &[""]);
     let second = register(&mut state, node(2, ""));
     let old = NodeId(1);
-    state.apply(MetaCommand::ReplaceNode { old, new: second }).unwrap();
+    state
+        .apply(Command::ReplaceNode(ReplaceNode { old, new: second }))
+        .unwrap();
     let started_version = state.group(GroupId(1)).unwrap().change.unwrap().started_version;
     let group = GroupId(1);
-    state.apply(MetaCommand::AbortMove { group, started_version }).unwrap();
-    state.apply(MetaCommand::SetDraining(second)).unwrap();
-    state.apply(MetaCommand::RemoveNode(second)).unwrap();
+    state.apply(Command::AbortMove { group, started_version }).unwrap();
+    state.apply(Command::SetDraining(second)).unwrap();
+    state.apply(Command::RemoveNode(second)).unwrap();
     assert_eq!(state.node(old).unwrap().replaced_by, None);
 }
 
 #[test]
 fn meta_voters_are_meta_replicas_of_nodes() {
     let mut state = bootstrapped(4, 3, &["a", "b", "c"]);
-    let record = |voters: &[u64]| MetaCommand::RecordMetaVoters(voters.iter().copied().map(ReplicaId).collect());
+    let record = |voters: &[u64]| Command::RecordMetaVoters(voters.iter().copied().map(ReplicaId).collect());
     assert_eq!(refused(&mut state, record(&[])), MetaError::NoMetaVoter);
     assert_eq!(
         refused(&mut state, record(&[1, 4])),
@@ -515,7 +516,7 @@ fn meta_voters_are_meta_replicas_of_nodes() {
 fn register_refuses_new_node_at_limit() {
     let mut state = bootstrapped(1, 3, &vec![""; MAX_NODES]);
     assert_eq!(
-        refused(&mut state, MetaCommand::RegisterNode(node(5000, ""))),
+        refused(&mut state, Command::RegisterNode(node(5000, ""))),
         MetaError::TooManyNodes
     );
     // Known nodes may still register.
@@ -530,17 +531,14 @@ fn record_point_needs_version_and_keeps_interval_of_running_job() {
         full_due_at: 900,
     };
     let record = |point| {
-        let command = ExtendedCommand::from(HistoryCommand::RecordPoint(point));
-        ExtendedCommand::decode(&command.encode()).unwrap()
+        let command = Command::RecordPoint(point);
+        Command::decode(&command.encode()).unwrap()
     };
     let mut state = bootstrapped(1, 1, &[""]);
-    assert_eq!(
-        state.apply_extended(record(point(100, 60))),
-        Err(MetaError::NeedsVersion(7))
-    );
-    state.apply(MetaCommand::Upgrade { to: NEWEST_VERSION }).unwrap();
-    state.apply_extended(record(point(100, 60))).unwrap();
-    state.apply_extended(record(point(130, 0))).unwrap();
+    assert_eq!(state.apply(record(point(100, 60))), Err(MetaError::NeedsVersion(7)));
+    state.apply(Command::Upgrade { to: NEWEST_VERSION }).unwrap();
+    state.apply(record(point(100, 60))).unwrap();
+    state.apply(record(point(130, 0))).unwrap();
     let state = MetaState::decode(&state.encode()).unwrap();
     assert_eq!(state.last_point(), Some(point(130, 60)));
     assert_eq!(state.backed_up_at(), 130);

@@ -4,10 +4,11 @@ use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use proptest::sample::select;
 use weir_meta::{
-    Addresses, Bootstrap, ClusterId, GroupId, MetaCommand, NewNode, NodeId, NodeUuid, ReplicaId, TokenInfo, Zone,
+    Addresses, Bootstrap, ClusterId, Command, GroupId, NewNode, NodeId, NodeUuid, ReplaceNode, ReplicaId, StartMove,
+    TokenInfo, Zone,
 };
 
-use crate::support::addresses;
+use crate::support::{addresses, manual};
 
 pub(crate) fn zone() -> impl Strategy<Value = Zone> {
     select(vec!["", "a", "b", "c"]).prop_map(|zone| zone.parse().unwrap())
@@ -68,26 +69,26 @@ fn token(hash: u8) -> TokenInfo {
 }
 
 /// Any command, mostly about existing ids.
-pub(crate) fn command() -> impl Strategy<Value = MetaCommand> {
+pub(crate) fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
-        1 => (bootstrap(), 0..3u128).prop_map(|(found, id)| MetaCommand::Bootstrap(Bootstrap { cluster: ClusterId(id), ..found })),
-        6 => node().prop_map(MetaCommand::RegisterNode),
+        1 => (bootstrap(), 0..3u128).prop_map(|(found, id)| manual(Bootstrap { cluster: ClusterId(id), ..found })),
+        6 => node().prop_map(Command::RegisterNode),
         2 => (node_id(), host(), zone())
-            .prop_map(|(node, addresses, zone)| MetaCommand::UpdateNode { node, addresses, zone }),
+            .prop_map(|(node, addresses, zone)| Command::UpdateNode { node, addresses, zone }),
         8 => (group(), prop::option::of(replica()), prop::option::of(node_id()))
-            .prop_map(|(group, from, to)| MetaCommand::StartMove { group, from, to }),
+            .prop_map(|(group, from, to)| Command::StartMove(StartMove { group, from, to })),
         1 => (group(), btree_set(replica(), 0..5))
-            .prop_map(|(group, replicas)| MetaCommand::FinishMove { group, replicas }),
-        1 => (group(), 0..40u64).prop_map(|(group, started_version)| MetaCommand::AbortMove { group, started_version }),
-        2 => node_id().prop_map(MetaCommand::SetDraining),
-        2 => node_id().prop_map(MetaCommand::SetActive),
-        3 => node_id().prop_map(MetaCommand::RemoveNode),
-        2 => (node_id(), node_id()).prop_map(|(old, new)| MetaCommand::ReplaceNode { old, new }),
-        2 => btree_set(replica(), 0..4).prop_map(MetaCommand::RecordMetaVoters),
-        1 => (0..5u32).prop_map(|to| MetaCommand::Upgrade { to }),
-        2 => (token_name(), 0..2u8).prop_map(|(name, hash)| MetaCommand::CreateToken { name, token: token(hash) }),
-        1 => token_name().prop_map(MetaCommand::RevokeToken),
-        1 => any::<u64>().prop_map(MetaCommand::SetEpoch),
-        1 => any::<u64>().prop_map(MetaCommand::RecordBackup),
+            .prop_map(|(group, replicas)| Command::FinishMove { group, replicas }),
+        1 => (group(), 0..40u64).prop_map(|(group, started_version)| Command::AbortMove { group, started_version }),
+        2 => node_id().prop_map(Command::SetDraining),
+        2 => node_id().prop_map(Command::SetActive),
+        3 => node_id().prop_map(Command::RemoveNode),
+        2 => (node_id(), node_id()).prop_map(|(old, new)| Command::ReplaceNode(ReplaceNode { old, new })),
+        2 => btree_set(replica(), 0..4).prop_map(Command::RecordMetaVoters),
+        1 => (0..5u32).prop_map(|to| Command::Upgrade { to }),
+        2 => (token_name(), 0..2u8).prop_map(|(name, hash)| Command::CreateToken { name, token: token(hash) }),
+        1 => token_name().prop_map(Command::RevokeToken),
+        1 => any::<u64>().prop_map(Command::SetEpoch),
+        1 => any::<u64>().prop_map(Command::RecordBackup),
     ]
 }

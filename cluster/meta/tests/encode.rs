@@ -2,15 +2,17 @@
 
 use proptest::prelude::*;
 use prost::Message;
+use weir_meta::placement::Space;
+use weir_meta::plan::necessary_moves;
 use weir_meta::{
-    Addresses, Bootstrap, BootstrapRefusal, ClusterId, DecodeError, Detail, ExtendedCommand, GroupId, HistoryCommand,
-    MetaCommand, MetaError, MetaOutcome, MetaState, Move, NewNode, NodeId, NodeState, NodeUuid, Reason, Replica,
-    ReplicaId, SplitCommand, StateError, TokenInfo,
+    Addresses, Bootstrap, BootstrapRefusal, ClusterId, Command, DecodeError, GroupId, MetaError, MetaState, Move,
+    NewNode, NodeId, NodeState, NodeUuid, Outcome, Reason, Registered, ReplaceNode, Replica, ReplicaId, Reply,
+    StartMove, StateError, TokenInfo,
 };
 use weir_proto::meta as pb;
 
 use crate::commands::command;
-use crate::support::{bootstrapped, node, register};
+use crate::support::{bootstrapped, manual, node, register};
 
 fn fnv(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |digest, byte| {
@@ -21,7 +23,9 @@ fn fnv(bytes: &[u8]) -> u64 {
 fn moving() -> MetaState {
     let mut state = bootstrapped(4, 3, &["a", "b", "c"]);
     let new = register(&mut state, node(4, "d"));
-    state.apply(MetaCommand::ReplaceNode { old: NodeId(2), new }).unwrap();
+    state
+        .apply(Command::ReplaceNode(ReplaceNode { old: NodeId(2), new }))
+        .unwrap();
     state
 }
 
@@ -65,19 +69,19 @@ fn messages_match_golden_bytes() {
     };
     let commands = [
         (
-            MetaCommand::Bootstrap(found(1)),
+            manual(found(1)),
             "0a3e0a10000000000000000000000000000000061002180322260a100000000000000000000000000000000512120a03703a311203633a321a03613a33220161",
         ),
         (
-            MetaCommand::Bootstrap(found(2)),
+            manual(found(2)),
             "0a400a10000000000000000000000000000000061002180322260a100000000000000000000000000000000512120a03703a311203633a321a03613a332201612802",
         ),
         (
-            MetaCommand::RegisterNode(new_node.clone()),
+            Command::RegisterNode(new_node.clone()),
             "12260a100000000000000000000000000000000512120a03703a311203633a321a03613a33220161",
         ),
         (
-            MetaCommand::UpdateNode {
+            Command::UpdateNode {
                 node,
                 addresses: new_node.addresses.clone(),
                 zone: new_node.zone.clone(),
@@ -85,44 +89,44 @@ fn messages_match_golden_bytes() {
             "1a16080712120a03703a311203633a321a03613a33220161",
         ),
         (
-            MetaCommand::StartMove {
+            Command::StartMove(StartMove {
                 group,
                 from: Some(replica),
                 to: Some(node),
-            },
+            }),
             "2207080810ac021807",
         ),
         (
-            MetaCommand::FinishMove {
+            Command::FinishMove {
                 group,
                 replicas: [ReplicaId(1), replica].into(),
             },
             "2a070808120301ac02",
         ),
         (
-            MetaCommand::AbortMove {
+            Command::AbortMove {
                 group,
                 started_version: 9,
             },
             "320408081009",
         ),
-        (MetaCommand::SetDraining(node), "3807"),
-        (MetaCommand::SetActive(node), "4007"),
-        (MetaCommand::RemoveNode(node), "4807"),
+        (Command::SetDraining(node), "3807"),
+        (Command::SetActive(node), "4007"),
+        (Command::RemoveNode(node), "4807"),
         (
-            MetaCommand::ReplaceNode {
+            Command::ReplaceNode(ReplaceNode {
                 old: node,
                 new: NodeId(9),
-            },
+            }),
             "520408071009",
         ),
         (
-            MetaCommand::RecordMetaVoters([ReplicaId(1), replica].into()),
+            Command::RecordMetaVoters([ReplicaId(1), replica].into()),
             "5a050a0301ac02",
         ),
-        (MetaCommand::Upgrade { to: 2 }, "6002"),
+        (Command::Upgrade { to: 2 }, "6002"),
         (
-            MetaCommand::CreateToken {
+            Command::CreateToken {
                 name: "web".to_owned(),
                 token: TokenInfo {
                     hash: [1; 32],
@@ -132,9 +136,9 @@ fn messages_match_golden_bytes() {
             },
             "6a310a03776562122001010101010101010101010101010101010101010101010101010101010101011a06726561643a612009",
         ),
-        (MetaCommand::RevokeToken("web".to_owned()), "7203776562"),
-        (MetaCommand::SetEpoch(7), "a00107"),
-        (MetaCommand::RecordBackup(7), "a80107"),
+        (Command::RevokeToken("web".to_owned()), "7203776562"),
+        (Command::SetEpoch(7), "a00107"),
+        (Command::RecordBackup(7), "a80107"),
     ];
     for (command, bytes) in commands {
         assert_eq!(hex(command.encode()), bytes, "{command:?}");
@@ -145,24 +149,24 @@ fn messages_match_golden_bytes() {
         to: Some(to),
         started_version: 9,
     };
-    let details = [
-        (Detail::Done, "08051200"),
+    let replies = [
+        (Reply::Done, "08051200"),
         (
-            Detail::Registered {
+            Reply::Registered(Registered {
                 node,
                 meta_replica: replica,
                 lost: Some(NodeId(3)),
-            },
+            }),
             "08051a07080710ac021803",
         ),
         (
-            Detail::MoveStarted { group, change },
+            Reply::MoveStarted(group, change),
             "0805220f0808120b08ac021204080310071809",
         ),
-        (Detail::Replacing([GroupId(1), group].into()), "08052a040a020108"),
+        (Reply::Replacing([GroupId(1), group].into()), "08052a040a020108"),
     ];
-    for (detail, bytes) in details {
-        let outcome = MetaOutcome { version: 5, detail };
+    for (reply, bytes) in replies {
+        let outcome = Outcome { version: 5, reply };
         assert_eq!(hex(outcome.encode()), bytes, "{outcome:?}");
     }
     let errors = [
@@ -289,35 +293,35 @@ fn every_outcome_round_trips() {
         id: ReplicaId(3),
         node: NodeId(4),
     };
-    let details = [
-        Detail::Done,
-        Detail::Registered {
+    let replies = [
+        Reply::Done,
+        Reply::Registered(Registered {
             node: NodeId(1),
             meta_replica: ReplicaId(2),
             lost: None,
-        },
-        Detail::Registered {
+        }),
+        Reply::Registered(Registered {
             node: NodeId(1),
             meta_replica: ReplicaId(2),
             lost: Some(NodeId(3)),
-        },
-        Detail::MoveStarted {
-            group: GroupId(1),
-            change: Move {
+        }),
+        Reply::MoveStarted(
+            GroupId(1),
+            Move {
                 from: Some(ReplicaId(2)),
                 to: Some(to),
                 started_version: 9,
             },
-        },
-        Detail::Replacing([GroupId(1), GroupId(3)].into()),
-        Detail::Replacing([].into()),
+        ),
+        Reply::Replacing([GroupId(1), GroupId(3)].into()),
+        Reply::Replacing([].into()),
     ];
-    for detail in details {
-        let outcome = MetaOutcome { version: 5, detail };
+    for reply in replies {
+        let outcome = Outcome { version: 5, reply };
         let mut bytes = outcome.encode();
-        assert_eq!(MetaOutcome::decode(&bytes), Ok(outcome.clone()));
+        assert_eq!(Outcome::decode(&bytes), Ok(outcome.clone()));
         bytes.extend(UNKNOWN_FIELD);
-        assert_eq!(MetaOutcome::decode(&bytes), Ok(outcome));
+        assert_eq!(Outcome::decode(&bytes), Ok(outcome));
     }
 }
 
@@ -335,8 +339,8 @@ fn states_round_trip_and_new_fields_are_skipped() {
 fn unknown_kinds_are_refused() {
     let unknown = [UNKNOWN_FIELD.as_slice(), &[]];
     for bytes in unknown {
-        assert_eq!(MetaCommand::decode(bytes), Err(DecodeError::Impossible("command")));
-        assert_eq!(MetaOutcome::decode(bytes), Err(DecodeError::Impossible("answer")));
+        assert_eq!(Command::decode(bytes), Err(DecodeError::Impossible("command")));
+        assert_eq!(Outcome::decode(bytes), Err(DecodeError::Impossible("answer")));
         assert_eq!(MetaError::decode(bytes), Err(DecodeError::Impossible("error code")));
     }
     assert!(matches!(MetaState::decode(&[0xff]), Err(DecodeError::Protobuf(_))));
@@ -461,9 +465,9 @@ proptest! {
     #[test]
     fn every_command_round_trips(command in command()) {
         let mut bytes = command.encode();
-        prop_assert_eq!(MetaCommand::decode(&bytes), Ok(command.clone()));
+        prop_assert_eq!(Command::decode(&bytes), Ok(command.clone()));
         bytes.extend(UNKNOWN_FIELD);
-        prop_assert_eq!(MetaCommand::decode(&bytes), Ok(command));
+        prop_assert_eq!(Command::decode(&bytes), Ok(command));
     }
 
     /// Damage is either detected, or leads to another valid state.
@@ -479,8 +483,8 @@ proptest! {
         for bytes in [bytes.as_slice(), &bytes[..cut.index(bytes.len())]] {
             if let Ok(mut state) = MetaState::decode(bytes) {
                 prop_assert_eq!(state.check(), Ok(()));
-                for command in weir_meta::plan::next_moves(&state, 4) {
-                    prop_assert!(state.apply(command).is_ok());
+                for start in necessary_moves(&state, &Space::default(), 4) {
+                    prop_assert!(state.apply(Command::StartMove(start)).is_ok());
                     prop_assert_eq!(state.check(), Ok(()));
                 }
             }
@@ -490,63 +494,78 @@ proptest! {
     #[test]
     fn random_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
         let _ = MetaState::decode(&bytes);
-        let _ = MetaCommand::decode(&bytes);
-        let _ = MetaOutcome::decode(&bytes);
+        let _ = Command::decode(&bytes);
+        let _ = Outcome::decode(&bytes);
         let _ = MetaError::decode(&bytes);
     }
 }
 
 #[test]
 fn commands_about_splits_have_pinned_bytes() {
-    let cases: [(SplitCommand, &[u8]); 9] = [
-        (SplitCommand::Request(GroupId(3), 4), &[0x0a, 4, 8, 3, 16, 4]),
-        (SplitCommand::SetGoal(3), &[0x10, 3]),
-        (SplitCommand::Cancel, &[0x1a, 0]),
-        (SplitCommand::Start(GroupId(3), 4), &[0x22, 4, 8, 3, 16, 4]),
-        (SplitCommand::Activate(3), &[0x28, 3]),
-        (SplitCommand::Abort(3, "x".to_owned()), &[0x32, 5, 8, 3, 18, 1, b'x']),
-        (SplitCommand::Finish(3), &[0x38, 3]),
-        (SplitCommand::Configure(Some(false)), &[0x48, 0]),
-        (SplitCommand::Configure(None), &[0x52, 0]),
+    let cases: [(Command, &[u8]); 9] = [
+        (
+            Command::RequestSplit {
+                group: GroupId(3),
+                slots: 4,
+            },
+            &[0x0a, 4, 8, 3, 16, 4],
+        ),
+        (Command::SetSplitGoal(3), &[0x10, 3]),
+        (Command::CancelSplits, &[0x1a, 0]),
+        (
+            Command::StartSplit {
+                group: GroupId(3),
+                version: 4,
+            },
+            &[0x22, 4, 8, 3, 16, 4],
+        ),
+        (Command::ActivateSplit { id: 3 }, &[0x28, 3]),
+        (
+            Command::AbortSplit {
+                id: 3,
+                reason: "x".to_owned(),
+            },
+            &[0x32, 5, 8, 3, 18, 1, b'x'],
+        ),
+        (Command::FinishSplit { id: 3 }, &[0x38, 3]),
+        (Command::ConfigureSplits(Some(false)), &[0x48, 0]),
+        (Command::ConfigureSplits(None), &[0x52, 0]),
     ];
     for (command, bytes) in cases {
-        let kind = pb::split_command::Kind::from(&command);
-        assert_eq!(SplitCommand::try_from(kind), Ok(command.clone()));
-        assert_pinned(command.into(), &[&[0xb2, 1, bytes.len() as u8], bytes].concat(), 6);
+        assert_pinned(command, &[&[0xb2, 1, bytes.len() as u8], bytes].concat(), 6);
     }
 }
 
 #[test]
 fn commands_about_the_history_have_pinned_bytes() {
     let marker = pb::Marker { number: 3, token: 0 };
-    let cases: [(HistoryCommand, &[u8]); 6] = [
-        (HistoryCommand::FinishStep(pb::FinishStep::default()), &[0xba, 1, 0]),
+    let cases: [(Command, &[u8]); 6] = [
+        (Command::FinishRecoveryStep(pb::FinishStep::default()), &[0xba, 1, 0]),
         (
-            HistoryCommand::ReserveMarker(marker, 4),
+            Command::ReserveMarker { marker, interval_ms: 4 },
             &[0xc2, 1, 6, 10, 2, 8, 3, 16, 4],
         ),
-        (HistoryCommand::ConfirmMarker(marker), &[0xca, 1, 2, 8, 3]),
-        (HistoryCommand::Claim(pb::Claim::Any), &[0xd0, 1, 2]),
+        (Command::ConfirmMarker(marker), &[0xca, 1, 2, 8, 3]),
+        (Command::ClaimBucket(pb::Claim::Any), &[0xd0, 1, 2]),
         (
-            HistoryCommand::SetAuth(pb::Auth::Required, pb::Auth::Ending),
+            Command::SetAuth {
+                from: pb::Auth::Required,
+                to: pb::Auth::Ending,
+            },
             &[0xda, 1, 4, 8, 1, 16, 2],
         ),
-        (HistoryCommand::RecordPoint(pb::BackupPoint::default()), &[0xea, 1, 0]),
+        (Command::RecordPoint(pb::BackupPoint::default()), &[0xea, 1, 0]),
     ];
     for (command, bytes) in cases {
-        assert_pinned(command.into(), bytes, command.feature().version());
+        assert_pinned(command, bytes, 7);
     }
 }
 
 /// Also checks that the command is refused before its cluster version, in the same way with and without a cluster.
-fn assert_pinned(command: ExtendedCommand, bytes: &[u8], version: u32) {
+fn assert_pinned(command: Command, bytes: &[u8], version: u32) {
     assert_eq!(command.encode(), bytes, "{command:?}");
-    assert_eq!(ExtendedCommand::decode(bytes), Ok(command.clone()));
-    assert_eq!(MetaCommand::decode(bytes), Err(DecodeError::Impossible("command")));
+    assert_eq!(Command::decode(bytes), Ok(command.clone()));
     for mut state in [MetaState::new(), moving()] {
-        assert_eq!(
-            state.apply_extended(command.clone()),
-            Err(MetaError::NeedsVersion(version))
-        );
+        assert_eq!(state.apply(command.clone()), Err(MetaError::NeedsVersion(version)));
     }
 }

@@ -5,16 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
-use weir_meta::plan::{leader_balance, meta_voters, next_moves, rebalance_moves};
-use weir_meta::{Bootstrap, GroupId, MetaCommand, MetaState, NEWEST_VERSION, NewNode, NodeId, NodeState, ReplicaId};
+use weir_meta::placement::Space;
+use weir_meta::plan::{leader_balance, meta_voters, necessary_moves, optional_moves};
+use weir_meta::{
+    Bootstrap, Command, GroupId, MetaState, NEWEST_VERSION, NewNode, NodeId, NodeState, ReplaceNode, ReplicaId,
+    StartMove,
+};
 
 use crate::commands::{bootstrap, command, node};
-use crate::support::{apply_all, assert_settled, best_spread, finish_all, ids, spread};
+use crate::support::{assert_settled, best_spread, finish_all, ids, manual, spread, start_all};
 
 /// One step of a history: a random command, or one that fits the state.
 #[derive(Debug, Clone)]
 enum Step {
-    Any(MetaCommand),
+    Any(Command),
     Finish(Index),
     Abort(Index),
     RemoveReplica(Index, Index),
@@ -36,7 +40,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// The commands of a step.
-fn commands(state: &MetaState, step: &Step) -> Vec<MetaCommand> {
+fn commands(state: &MetaState, step: &Step) -> Vec<Command> {
     let under_way = |index: &Index| {
         let moving: Vec<_> = state
             .groups()
@@ -45,10 +49,11 @@ fn commands(state: &MetaState, step: &Step) -> Vec<MetaCommand> {
             .collect();
         (!moving.is_empty()).then(|| *index.get(&moving))
     };
+    let starts = |moves: Vec<StartMove>| moves.into_iter().map(Command::StartMove).collect();
     match step {
         Step::Any(command) => vec![command.clone()],
         Step::Finish(index) => under_way(index)
-            .map(|(group, info)| MetaCommand::FinishMove {
+            .map(|(group, info)| Command::FinishMove {
                 group: *group,
                 replicas: ids(info),
             })
@@ -57,7 +62,7 @@ fn commands(state: &MetaState, step: &Step) -> Vec<MetaCommand> {
         Step::Abort(index) => under_way(index)
             .and_then(|(group, info)| {
                 let started_version = info.change?.started_version;
-                Some(MetaCommand::AbortMove {
+                Some(Command::AbortMove {
                     group: *group,
                     started_version,
                 })
@@ -67,15 +72,15 @@ fn commands(state: &MetaState, step: &Step) -> Vec<MetaCommand> {
         Step::RemoveReplica(group, replica) => {
             let group = GroupId(1 + group.index(state.groups().len()) as u64);
             let from = replica.get(&state.group(group).unwrap().replicas).id;
-            vec![MetaCommand::StartMove {
+            vec![Command::StartMove(StartMove {
                 group,
                 from: Some(from),
                 to: None,
-            }]
+            })]
         }
-        Step::Plan(max_parallel) => next_moves(state, *max_parallel),
-        Step::Rebalance(max_parallel) => rebalance_moves(state, *max_parallel),
-        Step::Voters => vec![MetaCommand::RecordMetaVoters(meta_voters(state, state.meta_voters()))],
+        Step::Plan(max_parallel) => starts(necessary_moves(state, &Space::default(), *max_parallel)),
+        Step::Rebalance(max_parallel) => starts(optional_moves(state, &Space::default(), *max_parallel)),
+        Step::Voters => vec![Command::RecordMetaVoters(meta_voters(state, state.meta_voters()))],
     }
 }
 
@@ -150,9 +155,9 @@ fn assert_invariants(state: &MetaState) {
 }
 
 /// Runs a history, and checks every state. Returns the last state and the log.
-fn run(bootstrap: Bootstrap, steps: &[Step]) -> (MetaState, Vec<MetaCommand>) {
+fn run(bootstrap: Bootstrap, steps: &[Step]) -> (MetaState, Vec<Command>) {
     let (mut state, mut log, mut seen) = (MetaState::new(), Vec::new(), Seen::default());
-    let first = MetaCommand::Bootstrap(bootstrap);
+    let first = manual(bootstrap);
     state.apply(first.clone()).unwrap();
     log.push(first);
     assert_invariants(&state);
@@ -182,7 +187,7 @@ fn run(bootstrap: Bootstrap, steps: &[Step]) -> (MetaState, Vec<MetaCommand>) {
             }
             assert_invariants(&state);
             seen.look_at(&state);
-            if let (MetaCommand::Upgrade { to: 0..=NEWEST_VERSION }, Some(cluster)) = (&command, &mut settled) {
+            if let (Command::Upgrade { to: 0..=NEWEST_VERSION }, Some(cluster)) = (&command, &mut settled) {
                 // Everything else is fixed.
                 cluster.version = cluster.version.max(state.cluster_version());
             }
@@ -211,10 +216,10 @@ fn assert_voters(state: &MetaState) {
 }
 
 /// Plans and finishes moves until nothing is left to do.
-fn settle(state: &mut MetaState, max_parallel: usize, plan: fn(&MetaState, usize) -> Vec<MetaCommand>) {
+fn settle(state: &mut MetaState, max_parallel: usize, plan: fn(&MetaState, &Space, usize) -> Vec<StartMove>) {
     for _ in 0..500 {
-        let commands = plan(state, max_parallel);
-        apply_all(state, &commands);
+        let commands = plan(state, &Space::default(), max_parallel);
+        start_all(state, &commands);
         if finish_all(state) == 0 && commands.is_empty() {
             return;
         }
@@ -226,11 +231,11 @@ fn settle(state: &mut MetaState, max_parallel: usize, plan: fn(&MetaState, usize
 fn operation() -> impl Strategy<Value = Step> {
     let id = || (1..9u64).prop_map(NodeId);
     prop_oneof![
-        4 => node().prop_map(MetaCommand::RegisterNode),
-        2 => id().prop_map(MetaCommand::SetDraining),
-        1 => id().prop_map(MetaCommand::SetActive),
-        1 => id().prop_map(MetaCommand::RemoveNode),
-        1 => (id(), id()).prop_map(|(old, new)| MetaCommand::ReplaceNode { old, new }),
+        4 => node().prop_map(Command::RegisterNode),
+        2 => id().prop_map(Command::SetDraining),
+        1 => id().prop_map(Command::SetActive),
+        1 => id().prop_map(Command::RemoveNode),
+        1 => (id(), id()).prop_map(|(old, new)| Command::ReplaceNode(ReplaceNode { old, new })),
     ]
     .prop_map(Step::Any)
 }
@@ -252,7 +257,7 @@ proptest! {
         let mut again = MetaState::new();
         for command in &log {
             // Encoded and decoded, as on replicas.
-            let command = MetaCommand::decode(&command.encode()).unwrap();
+            let command = Command::decode(&command.encode()).unwrap();
             let _ = again.apply(command);
             again = MetaState::decode(&again.encode()).unwrap();
         }
@@ -273,24 +278,24 @@ proptest! {
         let (mut state, _) = run(bootstrap, &steps);
         for number in 0..fresh {
             let new: NewNode = crate::support::on_host(u128::from(1000 + number), 1000 + number, "b");
-            state.apply(MetaCommand::RegisterNode(new)).unwrap();
+            state.apply(Command::RegisterNode(new)).unwrap();
         }
-        settle(&mut state, max_parallel, next_moves);
+        settle(&mut state, max_parallel, necessary_moves);
         assert_settled(&state);
         prop_assert_eq!(state.wanted_replicas(), factor);
 
         // The remaining nodes have no replicas. At most, they still have a vote.
         let voters = meta_voters(&state, state.meta_voters());
-        state.apply(MetaCommand::RecordMetaVoters(voters)).unwrap();
+        state.apply(Command::RecordMetaVoters(voters)).unwrap();
         let leaving: Vec<_> = state.nodes().iter().filter(|(_, info)| info.state != NodeState::Active).map(|(id, _)| *id).collect();
         for node in leaving {
-            state.apply(MetaCommand::RemoveNode(node)).unwrap();
+            state.apply(Command::RemoveNode(node)).unwrap();
         }
 
         // Rebalancing ends, too, and spreads the replicas over the zones as well as possible.
-        settle(&mut state, max_parallel, rebalance_moves);
+        settle(&mut state, max_parallel, optional_moves);
         assert_settled(&state);
-        prop_assert_eq!(next_moves(&state, 9), vec![]);
+        prop_assert_eq!(necessary_moves(&state, &Space::default(), 9), vec![]);
         for group in state.groups().values() {
             prop_assert_eq!(spread(&state, group), best_spread(&state, factor));
         }
@@ -300,7 +305,7 @@ proptest! {
     #[test]
     fn planning_ends_with_too_few_nodes(bootstrap in bootstrap(), steps in vec(operation(), 0..40)) {
         let (mut state, _) = run(bootstrap, &steps);
-        settle(&mut state, 3, next_moves);
+        settle(&mut state, 3, necessary_moves);
         for group in state.groups().values() {
             prop_assert!(group.replicas.len() >= state.wanted_replicas());
             let goes = |node| state.node(node).unwrap().state != NodeState::Active;

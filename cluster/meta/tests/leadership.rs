@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use prost::Message as _;
-use weir_meta::LeadershipCommand::{self, Cordon, PinLeader, Uncordon};
-use weir_meta::plan::{leader_transfers, next_moves, rebalance_moves};
-use weir_meta::{ExtendedCommand, GroupId, MetaCommand, MetaError, MetaState, NEWEST_VERSION, NodeId, SplitCommand};
+use weir_meta::Command::{Cordon, PinLeader, Uncordon};
+use weir_meta::placement::Space;
+use weir_meta::plan::{leader_transfers, necessary_moves, optional_moves};
+use weir_meta::{Command, GroupId, MetaError, MetaState, NEWEST_VERSION, NodeId};
 use weir_protocol::Timestamp;
 
 use crate::support::{apply_all, bootstrapped, node, on_host, register};
@@ -14,20 +15,19 @@ const START: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 
 fn three_nodes(groups: u64) -> MetaState {
     let mut state = bootstrapped(groups, 3, &[""; 3]);
-    state.apply(MetaCommand::Upgrade { to: NEWEST_VERSION }).unwrap();
+    state.apply(Command::Upgrade { to: NEWEST_VERSION }).unwrap();
     state
 }
 
 /// Applies a command. The command, its error and the new state must survive their encodings.
-fn apply(state: &mut MetaState, command: LeadershipCommand) -> Result<(), MetaError> {
-    let command = ExtendedCommand::from(command);
-    assert_eq!(ExtendedCommand::decode(&command.encode()).unwrap(), command);
-    let result = state.apply_extended(command).map(drop);
+fn apply(state: &mut MetaState, command: Command) -> Result<(), MetaError> {
+    assert_eq!(Command::decode(&command.encode()).unwrap(), command);
+    let result = state.apply(command).map(drop);
     assert_eq!(MetaState::decode(&state.encode()).unwrap(), *state);
     result.map_err(|error| MetaError::decode(&error.encode()).unwrap())
 }
 
-fn pin(group: u64, from: u64, to: u64) -> LeadershipCommand {
+fn pin(group: u64, from: u64, to: u64) -> Command {
     PinLeader {
         group: GroupId(group),
         from: NodeId(from),
@@ -57,7 +57,7 @@ fn counts(leaders: &[u64]) -> [usize; 3] {
 #[test]
 fn leadership_commands_need_their_version() {
     let mut state = bootstrapped(1, 3, &[""; 3]);
-    state.apply(MetaCommand::Upgrade { to: 7 }).unwrap();
+    state.apply(Command::Upgrade { to: 7 }).unwrap();
     for command in [Cordon(NodeId(1)), Uncordon(NodeId(1)), pin(1, 1, 2)] {
         assert_eq!(apply(&mut state, command), Err(MetaError::NeedsVersion(8)));
     }
@@ -98,8 +98,8 @@ fn cordon_moves_no_data_and_leaves_one_node() {
     for node in [1, 2, 2] {
         apply(&mut state, Cordon(NodeId(node))).unwrap();
     }
-    assert_eq!(next_moves(&state, 4), []);
-    assert_eq!(rebalance_moves(&state, 4), []);
+    assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
+    assert_eq!(optional_moves(&state, &Space::default(), 4), []);
     assert_eq!(
         apply(&mut state, Cordon(NodeId(3))),
         Err(MetaError::LastReplica(GroupId(0)))
@@ -118,7 +118,7 @@ fn cordon_outlasts_restart_and_rejoin_but_not_removal() {
     register(&mut state, node(4, ""));
     assert!(state.is_cordoned(old));
     let new = register(&mut state, on_host(44, 4, ""));
-    apply_all(&mut state, &[MetaCommand::RemoveNode(old)]);
+    apply_all(&mut state, &[Command::RemoveNode(old)]);
     assert_eq!(*state.cordoned_nodes(), [new].into());
     assert_eq!(apply(&mut state, Cordon(old)), Err(MetaError::NodeRemoved(old)));
 }
@@ -162,7 +162,7 @@ fn balancer_spreads_other_groups_around_pin() {
 fn balancer_drains_node_despite_pin() {
     let mut state = three_nodes(3);
     apply(&mut state, pin(1, 1, 2)).unwrap();
-    state.apply(MetaCommand::SetDraining(NodeId(2))).unwrap();
+    state.apply(Command::SetDraining(NodeId(2))).unwrap();
     assert_eq!(balanced(&state, &[2, 2, 3], 0, &[3]), [1, 1, 3]);
 }
 
@@ -181,11 +181,12 @@ fn balancer_plans_among_nodes_that_may_lead() {
 fn balancer_exchanges_unequal_groups_unless_pinned() {
     let mut state = three_nodes(3);
     state
-        .apply_extended(SplitCommand::Start(GroupId(3), state.version()).into())
+        .apply(Command::StartSplit {
+            group: GroupId(3),
+            version: state.version(),
+        })
         .unwrap();
-    state
-        .apply_extended(SplitCommand::Activate(state.version()).into())
-        .unwrap();
+    state.apply(Command::ActivateSplit { id: state.version() }).unwrap();
     // Groups 1 and 2 have twice the slots of groups 3 and 4, so no single transfer helps.
     let uneven = [1, 1, 2, 2];
     let leaders = balanced(&state, &uneven, 0, &[3]);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use weir_meta::placement::{Candidate, choose_target, place};
-use weir_meta::{GroupId, MetaCommand, NodeId, ReplicaId, Zone};
+use weir_meta::{Command, GroupId, NodeId, ReplaceNode, ReplicaId, StartMove, Zone};
 
 use crate::support::{best_spread, bootstrapped, node, nodes_of, register, spread};
 
@@ -74,7 +74,7 @@ fn target_is_active_node_without_replica() {
     let in_c = state.group(group).unwrap().replica_on(NodeId(3)).unwrap().id;
     assert_eq!(choose_target(&state, group, Some(in_c)), Some(c2));
     assert!(choose_target(&state, group, Some(ReplicaId(999))).is_some());
-    state.apply(MetaCommand::SetDraining(b2)).unwrap();
+    state.apply(Command::SetDraining(b2)).unwrap();
     assert_eq!(choose_target(&state, group, Some(leaving)), Some(c2));
 }
 
@@ -88,17 +88,17 @@ fn target_ignores_zones_of_draining_nodes() {
     let other = GroupId(2);
     let from = Some(on_c(&state, other));
     state
-        .apply(MetaCommand::StartMove {
+        .apply(Command::StartMove(StartMove {
             group: other,
             from,
             to: Some(d),
-        })
+        }))
         .unwrap();
     let b2 = register(&mut state, node(5, "b"));
     let group = GroupId(1);
     let leaving = Some(on_c(&state, group));
     assert_eq!(choose_target(&state, group, leaving), Some(d));
-    state.apply(MetaCommand::SetDraining(NodeId(2))).unwrap();
+    state.apply(Command::SetDraining(NodeId(2))).unwrap();
     assert_eq!(choose_target(&state, group, leaving), Some(b2));
 }
 
@@ -107,23 +107,23 @@ fn target_prefers_replacement_node() {
     let mut state = bootstrapped(4, 3, &["a", "b", "c"]);
     let (c2, b2) = (register(&mut state, node(4, "c")), register(&mut state, node(5, "b")));
     let replaced = state
-        .apply(MetaCommand::ReplaceNode {
+        .apply(Command::ReplaceNode(ReplaceNode {
             old: NodeId(2),
             new: c2,
-        })
+        }))
         .unwrap();
     assert_eq!(state.moves(), 4, "{replaced:?}");
     let group = GroupId(1);
     let change = state.group(group).unwrap().change.unwrap();
     assert_eq!(change.to.unwrap().node, c2);
     state
-        .apply(MetaCommand::AbortMove {
+        .apply(Command::AbortMove {
             group,
             started_version: change.started_version,
         })
         .unwrap();
     assert_eq!(choose_target(&state, group, change.from), Some(c2));
-    state.apply(MetaCommand::SetDraining(c2)).unwrap();
+    state.apply(Command::SetDraining(c2)).unwrap();
     assert_eq!(choose_target(&state, group, change.from), Some(b2));
 }
 

@@ -2,21 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use weir_meta::placement::Space;
 use weir_meta::plan::{
-    assuming_lost, feasible_moves, is_stranded, leader_balance, leave_others, may_remove, meta_voters, next_moves,
-    rebalance_moves,
+    assuming_lost, is_stranded, leader_balance, may_remove, meta_voters, necessary_moves, optional_moves,
+    startable_moves,
 };
-use weir_meta::{GroupId, MetaCommand, MetaState, NodeId, NodeState, Reason, ReplicaId};
+use weir_meta::{Command, GroupId, MetaState, NodeId, Reason, ReplaceNode, ReplicaId, StartMove};
 
 use crate::support::{
-    apply_all, assert_settled, best_spread, bootstrapped, finish_all, node, nodes_of, on_host, register, spread,
+    assert_settled, best_spread, bootstrapped, finish_all, node, nodes_of, on_host, register, spread, start_all,
 };
 
 /// Plans and finishes moves until nothing is left to do. Returns the number of rounds.
 fn settle(state: &mut MetaState, max_parallel: usize) -> usize {
     for round in 0..1000 {
-        let commands = next_moves(state, max_parallel);
-        apply_all(state, &commands);
+        let commands = necessary_moves(state, &Space::default(), max_parallel);
+        start_all(state, &commands);
         assert!(state.moves() <= max_parallel);
         if finish_all(state) == 0 && commands.is_empty() {
             return round;
@@ -32,10 +33,10 @@ fn replicas(ids: &[u64]) -> BTreeSet<ReplicaId> {
 #[test]
 fn one_node_grows_to_three() {
     let mut state = bootstrapped(16, 3, &[""]);
-    assert_eq!(next_moves(&state, 4), []);
+    assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
     register(&mut state, node(2, ""));
     register(&mut state, node(3, ""));
-    assert_eq!(next_moves(&state, 4).len(), 4);
+    assert_eq!(necessary_moves(&state, &Space::default(), 4).len(), 4);
     // 32 replicas to add, four at a time.
     assert_eq!(settle(&mut state, 4), 8);
     assert_settled(&state);
@@ -48,28 +49,28 @@ fn one_node_grows_to_three() {
 fn moves_in_progress_count_towards_limit() {
     let mut state = bootstrapped(16, 3, &[""]);
     register(&mut state, node(2, ""));
-    let first = next_moves(&state, 3);
-    apply_all(&mut state, &first);
-    assert_eq!(next_moves(&state, 3), []);
-    assert_eq!(next_moves(&state, 5).len(), 2);
-    assert_eq!(next_moves(&state, 0), []);
+    let first = necessary_moves(&state, &Space::default(), 3);
+    start_all(&mut state, &first);
+    assert_eq!(necessary_moves(&state, &Space::default(), 3), []);
+    assert_eq!(necessary_moves(&state, &Space::default(), 5).len(), 2);
+    assert_eq!(necessary_moves(&state, &Space::default(), 0), []);
 }
 
 #[test]
 fn draining_node_is_emptied_and_removable() {
     let mut state = bootstrapped(8, 3, &["a", "b", "c", "c"]);
-    state.apply(MetaCommand::SetDraining(NodeId(4))).unwrap();
+    state.apply(Command::SetDraining(NodeId(4))).unwrap();
     settle(&mut state, 2);
     assert_settled(&state);
     assert_eq!(may_remove(&state, NodeId(4)), Ok(()));
-    state.apply(MetaCommand::RemoveNode(NodeId(4))).unwrap();
+    state.apply(Command::RemoveNode(NodeId(4))).unwrap();
 }
 
 #[test]
 fn draining_node_keeps_replicas_without_target() {
     let mut state = bootstrapped(2, 3, &["a", "b", "c"]);
-    state.apply(MetaCommand::SetDraining(NodeId(3))).unwrap();
-    assert_eq!(next_moves(&state, 4), []);
+    state.apply(Command::SetDraining(NodeId(3))).unwrap();
+    assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
     let reasons = may_remove(&state, NodeId(3)).unwrap_err();
     assert!(
         reasons.iter().any(|reason| matches!(reason, Reason::Stuck { .. })),
@@ -81,22 +82,22 @@ fn draining_node_keeps_replicas_without_target() {
         let from = state.group(GroupId(group)).unwrap().replica_on(NodeId(3)).unwrap().id;
         assert!(replica.id >= from || replica.node != NodeId(3));
         state
-            .apply(MetaCommand::StartMove {
+            .apply(Command::StartMove(StartMove {
                 group: GroupId(group),
                 from: Some(from),
                 to: None,
-            })
+            }))
             .unwrap();
     }
     finish_all(&mut state);
-    assert_eq!(next_moves(&state, 4), []);
+    assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
     assert_settled(&state);
 }
 
 #[test]
 fn lost_replicas_come_first() {
     let mut state = bootstrapped(6, 3, &["a", "b", "c", "d", "e"]);
-    state.apply(MetaCommand::SetDraining(NodeId(1))).unwrap();
+    state.apply(Command::SetDraining(NodeId(1))).unwrap();
     register(&mut state, on_host(99, 2, "b"));
     let on_lost: BTreeSet<_> = state
         .groups()
@@ -104,12 +105,9 @@ fn lost_replicas_come_first() {
         .filter(|(_, group)| group.replica_on(NodeId(2)).is_some())
         .map(|(id, _)| *id)
         .collect();
-    let first: BTreeSet<_> = next_moves(&state, on_lost.len())
+    let first: BTreeSet<_> = necessary_moves(&state, &Space::default(), on_lost.len())
         .into_iter()
-        .map(|command| match command {
-            MetaCommand::StartMove { group, .. } => group,
-            other => panic!("{other:?}"),
-        })
+        .map(|start| start.group)
         .collect();
     assert!(!on_lost.is_empty());
     assert_eq!(first, on_lost);
@@ -121,23 +119,23 @@ fn lost_replicas_come_first() {
 fn move_to_lost_node_is_stranded() {
     let mut state = bootstrapped(1, 3, &["", ""]);
     let third = register(&mut state, node(3, ""));
-    let started = next_moves(&state, 1);
-    apply_all(&mut state, &started);
+    let started = necessary_moves(&state, &Space::default(), 1);
+    start_all(&mut state, &started);
     let change = state.group(GroupId(1)).unwrap().change.unwrap();
     let is_group_stranded = |state: &MetaState| is_stranded(state, state.group(GroupId(1)).unwrap());
     assert!(!is_group_stranded(&state));
     register(&mut state, on_host(99, 3, ""));
     assert!(is_group_stranded(&state));
     // Only the group knows whether the move can still be aborted.
-    assert_eq!(next_moves(&state, 1), []);
-    let abort = MetaCommand::AbortMove {
+    assert_eq!(necessary_moves(&state, &Space::default(), 1), []);
+    let abort = Command::AbortMove {
         group: GroupId(1),
         started_version: change.started_version,
     };
     state.apply(abort).unwrap();
     assert!(!is_group_stranded(&state));
-    let commands = next_moves(&state, 1);
-    let again = MetaCommand::StartMove {
+    let commands = necessary_moves(&state, &Space::default(), 1);
+    let again = StartMove {
         group: GroupId(1),
         from: None,
         to: Some(NodeId(4)),
@@ -153,10 +151,10 @@ fn replacement_gets_all_replicas_of_old_node() {
     let fifth = register(&mut state, node(5, ""));
     let held = state.loads()[&NodeId(1)];
     state
-        .apply(MetaCommand::ReplaceNode {
+        .apply(Command::ReplaceNode(ReplaceNode {
             old: NodeId(1),
             new: fifth,
-        })
+        }))
         .unwrap();
     settle(&mut state, 100);
     assert_settled(&state);
@@ -169,14 +167,14 @@ fn rebalancing_uses_new_zones_and_new_nodes() {
     for (number, zone) in [(4, "b"), (5, "c"), (6, "c")] {
         register(&mut state, node(number, zone));
     }
-    assert_eq!(next_moves(&state, 4), []);
+    assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
     let mut moves = 0;
     loop {
-        let commands = rebalance_moves(&state, 4);
+        let commands = optional_moves(&state, &Space::default(), 4);
         if commands.is_empty() {
             break;
         }
-        apply_all(&mut state, &commands);
+        start_all(&mut state, &commands);
         moves += finish_all(&mut state);
         assert!(moves < 200);
     }
@@ -194,7 +192,7 @@ fn rebalancing_uses_new_zones_and_new_nodes() {
 fn rebalancing_balanced_cluster_does_nothing() {
     for nodes in 1..8 {
         let state = bootstrapped(16, 3, &vec![""; nodes]);
-        assert_eq!(rebalance_moves(&state, 100), []);
+        assert_eq!(optional_moves(&state, &Space::default(), 100), []);
     }
 }
 
@@ -214,7 +212,7 @@ fn voters_stay_unless_zones_improve() {
     // Both nodes of zone a are equally good, so the present voter stays.
     assert_eq!(meta_voters(&state, &replicas(&[2, 3, 4])), replicas(&[2, 3, 4]));
     assert_eq!(meta_voters(&state, &replicas(&[1, 2, 3])), replicas(&[1, 3, 4]));
-    state.apply(MetaCommand::SetDraining(NodeId(4))).unwrap();
+    state.apply(Command::SetDraining(NodeId(4))).unwrap();
     assert_eq!(meta_voters(&state, &replicas(&[2, 3, 4])), replicas(&[1, 2, 3]));
 }
 
@@ -222,16 +220,16 @@ fn voters_stay_unless_zones_improve() {
 fn draining_voters_stay_without_replacement() {
     let mut state = bootstrapped(1, 3, &["a", "b", "c"]);
     let all = replicas(&[1, 2, 3]);
-    state.apply(MetaCommand::SetDraining(NodeId(3))).unwrap();
+    state.apply(Command::SetDraining(NodeId(3))).unwrap();
     assert_eq!(meta_voters(&state, &all), all);
     // It has no replicas any more, because an operator makes the cluster smaller.
     let from = state.group(GroupId(1)).unwrap().replica_on(NodeId(3)).unwrap().id;
     state
-        .apply(MetaCommand::StartMove {
+        .apply(Command::StartMove(StartMove {
             group: GroupId(1),
             from: Some(from),
             to: None,
-        })
+        }))
         .unwrap();
     finish_all(&mut state);
     assert_eq!(meta_voters(&state, &all), replicas(&[1]));
@@ -242,7 +240,7 @@ fn draining_voters_stay_without_replacement() {
     assert!(!meta_voters(&state, &all).contains(&ReplicaId(3)));
 
     let mut state = bootstrapped(1, 3, &[""]);
-    state.apply(MetaCommand::SetDraining(NodeId(1))).unwrap();
+    state.apply(Command::SetDraining(NodeId(1))).unwrap();
     assert_eq!(meta_voters(&state, &replicas(&[1])), replicas(&[1]));
     assert_eq!(meta_voters(&state, &replicas(&[])), replicas(&[]));
 }
@@ -266,7 +264,7 @@ fn leaders_spread_and_leave_draining_nodes() {
     assert!(spread.values().all(|count| (5..=6).contains(count)), "{spread:?}");
     assert_eq!(leader_balance(&state, &leaders), []);
 
-    state.apply(MetaCommand::SetDraining(NodeId(2))).unwrap();
+    state.apply(Command::SetDraining(NodeId(2))).unwrap();
     let suggestions = leader_balance(&state, &leaders);
     assert_eq!(suggestions.len(), spread[&NodeId(2)]);
     for (group, from, to) in suggestions {
@@ -286,11 +284,11 @@ fn leader_balance_skips_leaving_and_incoming_replicas() {
     let group = GroupId(1);
     let from = state.group(group).unwrap().replica_on(NodeId(1)).unwrap().id;
     state
-        .apply(MetaCommand::StartMove {
+        .apply(Command::StartMove(StartMove {
             group,
             from: Some(from),
             to: Some(third),
-        })
+        }))
         .unwrap();
     assert_eq!(leader_balance(&state, &[(group, NodeId(2))].into()), []);
     assert_eq!(
@@ -299,48 +297,9 @@ fn leader_balance_skips_leaving_and_incoming_replicas() {
     );
 }
 
-#[test]
-fn leave_others_reduces_cluster_to_one_node() {
-    // Some groups have no replica on node 2. Some have a move to it, some from it, and some between other nodes.
-    let mut state = bootstrapped(16, 3, &["", "", "", "", ""]);
-    let groups: Vec<GroupId> = state.groups().keys().copied().collect();
-    for (group, to) in groups.iter().zip([2, 4, 5, 2, 4, 5, 2, 4].map(NodeId)) {
-        let info = state.group(*group).unwrap();
-        let from = info.replica_on(NodeId(2)).unwrap_or(info.replicas[0]).id;
-        if info.replica_on(to).is_none() {
-            let (group, from, to) = (*group, Some(from), Some(to));
-            apply_all(&mut state, &[MetaCommand::StartMove { group, from, to }]);
-        }
-    }
-    assert!(state.moves() > 2);
-    register(&mut state, on_host(77, 3, ""));
-    let mut steps = 0;
-    while let Some(command) = leave_others(&state, NodeId(2)) {
-        apply_all(&mut state, &[command]);
-        steps += 1;
-        assert!(steps < 500, "no end: {state:?}");
-    }
-    for group in groups {
-        assert_eq!(nodes_of(&state, group), BTreeSet::from([NodeId(2)]));
-    }
-    let left: Vec<NodeId> = state.active_nodes().map(|(node, _)| node).collect();
-    assert_eq!(left, [NodeId(2)]);
-    assert!(
-        state
-            .nodes()
-            .values()
-            .filter(|info| info.state == NodeState::Removed)
-            .count()
-            == 5
-    );
-    assert_eq!(next_moves(&state, 4), []);
-    // Their disks cannot register again.
-    state.apply(MetaCommand::RegisterNode(node(1, ""))).unwrap_err();
-}
-
 /// Groups without a majority must not delay the replacement of dead nodes.
 #[test]
-fn feasible_moves_skip_groups_without_majority() {
+fn startable_moves_skip_groups_without_majority() {
     let mut state = bootstrapped(32, 3, &[""; 6]);
     let dead: Vec<NodeId> = nodes_of(&state, GroupId(1)).into_iter().take(2).collect();
     let on_dead = |state: &MetaState| -> Vec<usize> {
@@ -355,8 +314,8 @@ fn feasible_moves_skip_groups_without_majority() {
     let before = on_dead(&state);
     assert!(before.contains(&1));
     for _ in 0..32 {
-        let commands = feasible_moves(&assuming_lost(&state, &dead), 1);
-        apply_all(&mut state, &commands);
+        let commands = startable_moves(&assuming_lost(&state, &dead), &Space::default(), 1);
+        start_all(&mut state, &commands);
         assert!(finish_all(&mut state) <= 1);
     }
     let expected: Vec<usize> = before.into_iter().map(|count| if count == 2 { 2 } else { 0 }).collect();

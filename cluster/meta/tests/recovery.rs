@@ -1,9 +1,7 @@
 //! Plans of recoveries, from the survivors' reports.
 
 use weir_meta::plan::{Loss, PlanError, RecoveryOptions, RecoveryPlan, recovery};
-use weir_meta::{
-    ClusterId, GroupId, LeadershipCommand, MetaCommand, MetaState, NEWEST_VERSION, NodeId, NodeState, recoveries,
-};
+use weir_meta::{ClusterId, Command, GroupId, MetaState, NEWEST_VERSION, NodeId, NodeState, StartMove, recoveries};
 use weir_proto::control::{SurvivingReplica, Survivor};
 use weir_proto::raft::{EntryChecksum, LeaderId, LogId, LogReport, Membership, Voters};
 
@@ -195,11 +193,11 @@ fn any_minority_drops_exactly_the_groups_that_it_lacks() {
             let from = Some(group.replicas[0].id);
             let to = Some(to);
             state
-                .apply(MetaCommand::StartMove {
+                .apply(Command::StartMove(StartMove {
                     group: GroupId(1),
                     from,
                     to,
-                })
+                }))
                 .unwrap();
         }
         for set in (1..1_u64 << nodes).filter(|set| u64::from(set.count_ones()) * 2 < nodes) {
@@ -250,11 +248,9 @@ fn repeated_recovery_of_a_copy_keeps_its_new_id() {
 #[test]
 fn recovery_ends_cordons() {
     let mut state = bootstrapped(1, 3, &[""; 3]);
-    state.apply(MetaCommand::Upgrade { to: NEWEST_VERSION }).unwrap();
+    state.apply(Command::Upgrade { to: NEWEST_VERSION }).unwrap();
     for node in [1, 2] {
-        state
-            .apply_extended(LeadershipCommand::Cordon(NodeId(node)).into())
-            .unwrap();
+        state.apply(Command::Cordon(NodeId(node))).unwrap();
     }
     let plan = plan(&[survivor(&state, 1, (1, 5), (1, 5))]);
     assert!(plan.state.cordoned_nodes().is_empty());
@@ -277,6 +273,6 @@ fn plan_names_what_each_lost_group_has_stored() {
     assert_ne!(first.contains("sign webhooks"), second.contains("sign webhooks"));
     assert!(!first.contains("policies") && !second.contains("policies"));
     assert!(drops(&state, &[1, 2]).contains("all policies"));
-    state.apply(MetaCommand::SetDraining(NodeId(2))).unwrap();
+    state.apply(Command::SetDraining(NodeId(2))).unwrap();
     assert_eq!(drops(&state, &[]), "the decommissioning of node 2");
 }

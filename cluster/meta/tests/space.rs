@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use weir_meta::internal::{Command, NodeSpace, Space, StartMove, groups_without_room, necessary_moves, optional_moves};
-use weir_meta::plan::assuming_lost;
-use weir_meta::{GroupId, MetaState, NodeId};
+use weir_meta::placement::{NodeSpace, Space};
+use weir_meta::plan::{assuming_lost, groups_without_room, necessary_moves, optional_moves};
+use weir_meta::{Command, GroupId, MetaState, NodeId, StartMove};
 
 use crate::support::{bootstrapped, node, register};
 
@@ -67,7 +67,7 @@ fn move_in_progress_counts_with_what_it_has_yet_to_copy() {
     let mut state = assuming_lost(&grown(), &[NodeId(3)]);
     let mut reports = reports([Some(1000), Some(0)]);
     let first = necessary_moves(&state, &Space::new(&state, &reports), 9)[0];
-    state.execute(Command::StartMove(first)).unwrap();
+    state.apply(Command::StartMove(first)).unwrap();
     assert_eq!(necessary_moves(&state, &Space::new(&state, &reports), 9), []);
 
     let target = reports.get_mut(&NodeId(4)).unwrap();

@@ -1,60 +1,65 @@
 //! Splits in the meta group's state, and the plan of a cluster that grows.
 
-use weir_meta::plan::{leader_balance, leader_exchange, next_moves, next_splits, rebalance_moves};
-use weir_meta::{
-    Bootstrap, ExtendedCommand, GroupId, MetaCommand, MetaError, MetaState, SPLIT_VERSION, SplitCommand, SplitStage,
-};
+use weir_meta::placement::Space;
+use weir_meta::plan::{leader_balance, leader_exchange, necessary_moves, next_splits, optional_moves};
+use weir_meta::{Bootstrap, Command, GroupId, MetaError, MetaState, SplitStage};
+use weir_protocol::Feature;
 
-use crate::support::{apply_all, bootstrap, bootstrapped, finish_all, node, register};
+use crate::support::{bootstrap, bootstrapped, finish_all, node, register, start_all};
 
 fn first(nodes: usize) -> Bootstrap {
     Bootstrap {
-        version: SPLIT_VERSION,
+        version: Feature::Splits.version(),
         ..bootstrap(nodes as u64, 3, &vec![""; nodes])
     }
 }
 
 /// Applies a command twice, as after a lost response. It and the state must survive their encodings.
-fn run(state: &mut MetaState, command: impl Into<ExtendedCommand>) {
-    let command = command.into();
-    assert_eq!(ExtendedCommand::decode(&command.encode()).unwrap(), command);
-    state.apply_extended(command.clone()).unwrap();
+fn run(state: &mut MetaState, command: Command) {
+    assert_eq!(Command::decode(&command.encode()).unwrap(), command);
+    state.apply(command.clone()).unwrap();
     let once = state.clone();
-    state.apply_extended(command).unwrap();
+    state.apply(command).unwrap();
     assert_eq!(*state, once);
     assert_eq!(MetaState::decode(&state.encode()).unwrap(), once);
 }
 
 fn automatic(nodes: usize) -> MetaState {
     let mut state = MetaState::new();
-    run(&mut state, ExtendedCommand::BootstrapAutomatic(first(nodes)));
+    run(
+        &mut state,
+        Command::Bootstrap {
+            bootstrap: first(nodes),
+            is_automatic: true,
+        },
+    );
     state
 }
 
 fn start(state: &mut MetaState, group: GroupId) -> u64 {
     let version = state.version();
-    run(state, SplitCommand::Start(group, version));
+    run(state, Command::StartSplit { group, version });
     state.splits().current.as_ref().unwrap().id
 }
 
 fn split(state: &mut MetaState, group: GroupId) {
     let id = start(state, group);
-    run(state, SplitCommand::Activate(id));
-    run(state, SplitCommand::Finish(id));
+    run(state, Command::ActivateSplit { id });
+    run(state, Command::FinishSplit { id });
 }
 
 /// Moves and splits until nothing is left to do.
 fn settle(state: &mut MetaState) {
     loop {
-        let mut moves = next_moves(state, 4);
+        let mut moves = necessary_moves(state, &Space::default(), 4);
         if moves.is_empty() {
             if let Some(&group) = next_splits(state).first() {
                 split(state, group);
                 continue;
             }
-            moves = rebalance_moves(state, 4);
+            moves = optional_moves(state, &Space::default(), 4);
         }
-        apply_all(state, &moves);
+        start_all(state, &moves);
         if finish_all(state) == 0 {
             break;
         }
@@ -68,7 +73,10 @@ fn split_gives_child_half_of_slots() {
     let (before, parent) = (state.clone(), GroupId(2));
     run(
         &mut state,
-        SplitCommand::Request(parent, before.slots_of(parent).len() as u64),
+        Command::RequestSplit {
+            group: parent,
+            slots: before.slots_of(parent).len() as u64,
+        },
     );
     assert_eq!(next_splits(&state), [parent]);
     split(&mut state, parent);
@@ -76,13 +84,22 @@ fn split_gives_child_half_of_slots() {
     assert_eq!(state.slots_of(GroupId(1)), before.slots_of(GroupId(1)));
     assert!(state.slots_of(parent).len().abs_diff(state.slots_of(GroupId(4)).len()) <= 1);
     assert_eq!(state.last_initial_replica(), before.last_initial_replica());
-    run(&mut state, SplitCommand::Configure(Some(false)));
+    run(&mut state, Command::ConfigureSplits(Some(false)));
     // A late repetition of the request, and of the bootstrap.
     run(
         &mut state,
-        SplitCommand::Request(parent, before.slots_of(parent).len() as u64),
+        Command::RequestSplit {
+            group: parent,
+            slots: before.slots_of(parent).len() as u64,
+        },
     );
-    run(&mut state, ExtendedCommand::BootstrapAutomatic(first(3)));
+    run(
+        &mut state,
+        Command::Bootstrap {
+            bootstrap: first(3),
+            is_automatic: true,
+        },
+    );
     assert_eq!(next_splits(&state), [GroupId(0); 0]);
 }
 
@@ -93,12 +110,12 @@ fn aborted_split_is_never_activated() {
     let id = start(&mut state, GroupId(1));
     let reserved = Vec::from_iter(state.reserved());
     register(&mut state, node(4, ""));
-    let moves = rebalance_moves(&state, 3);
-    assert!((moves.iter()).any(|command| matches!(command, MetaCommand::StartMove { group: GroupId(1), .. })));
-    apply_all(&mut state, &moves);
-    run(&mut state, SplitCommand::Activate(id));
+    let moves = optional_moves(&state, &Space::default(), 3);
+    assert!((moves.iter()).any(|start| start.group == GroupId(1)));
+    start_all(&mut state, &moves);
+    run(&mut state, Command::ActivateSplit { id });
     assert_eq!(state.splits().current.as_ref().unwrap().stage, SplitStage::Aborted);
-    run(&mut state, SplitCommand::Finish(id));
+    run(&mut state, Command::FinishSplit { id });
     finish_all(&mut state);
     split(&mut state, GroupId(1));
     let child = state.group(GroupId(4)).unwrap();
@@ -111,18 +128,24 @@ fn aborted_split_is_never_activated() {
 
 #[test]
 fn older_cluster_refuses_splits() {
-    let refused = bootstrapped(2, 3, &[""]).apply_extended(SplitCommand::SetGoal(3).into());
-    assert_eq!(refused.unwrap_err(), MetaError::NeedsVersion(SPLIT_VERSION));
+    let refused = bootstrapped(2, 3, &[""]).apply(Command::SetSplitGoal(3));
+    assert_eq!(refused.unwrap_err(), MetaError::NeedsVersion(Feature::Splits.version()));
 }
 
 #[test]
 fn no_split_for_load_imposed_by_zones() {
     let mut state = MetaState::new();
     let first = Bootstrap {
-        version: SPLIT_VERSION,
+        version: Feature::Splits.version(),
         ..bootstrap(3, 3, &["a", "b", "c"])
     };
-    run(&mut state, ExtendedCommand::BootstrapAutomatic(first));
+    run(
+        &mut state,
+        Command::Bootstrap {
+            bootstrap: first,
+            is_automatic: true,
+        },
+    );
     register(&mut state, node(4, "a"));
     settle(&mut state);
     // The nodes of b and c have every slot. These splits spread the leaders.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weir_meta::{
-    Addresses, Bootstrap, ClusterId, Detail, GroupId, GroupInfo, MetaCommand, MetaState, NewNode, NodeId, NodeState,
-    NodeUuid, ReplicaId,
+    Addresses, Bootstrap, ClusterId, Command, GroupId, GroupInfo, MetaState, NewNode, NodeId, NodeState, NodeUuid,
+    Registered, ReplicaId, Reply, StartMove,
 };
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
@@ -41,27 +41,37 @@ pub(crate) fn bootstrap(groups: u64, factor: u32, zones: &[&str]) -> Bootstrap {
     }
 }
 
+/// The command for a cluster that splits only when it is asked to.
+pub(crate) fn manual(bootstrap: Bootstrap) -> Command {
+    Command::Bootstrap {
+        bootstrap,
+        is_automatic: false,
+    }
+}
+
 pub(crate) fn bootstrapped(groups: u64, factor: u32, zones: &[&str]) -> MetaState {
     let mut state = MetaState::new();
-    state
-        .apply(MetaCommand::Bootstrap(bootstrap(groups, factor, zones)))
-        .unwrap();
+    state.apply(manual(bootstrap(groups, factor, zones))).unwrap();
     state
 }
 
 pub(crate) fn register(state: &mut MetaState, node: NewNode) -> NodeId {
-    let outcome = state.apply(MetaCommand::RegisterNode(node)).unwrap();
-    let Detail::Registered { node, .. } = outcome.detail else {
+    let outcome = state.apply(Command::RegisterNode(node)).unwrap();
+    let Reply::Registered(Registered { node, .. }) = outcome.reply else {
         panic!("{outcome:?}")
     };
     node
 }
 
-pub(crate) fn apply_all(state: &mut MetaState, commands: &[MetaCommand]) {
+pub(crate) fn apply_all(state: &mut MetaState, commands: &[Command]) {
     for command in commands {
         state.apply(command.clone()).unwrap();
         state.check().unwrap();
     }
+}
+
+pub(crate) fn start_all(state: &mut MetaState, moves: &[StartMove]) {
+    apply_all(state, &Vec::from_iter(moves.iter().copied().map(Command::StartMove)));
 }
 
 pub(crate) fn ids(group: &GroupInfo) -> BTreeSet<ReplicaId> {
@@ -79,7 +89,7 @@ pub(crate) fn finish_all(state: &mut MetaState) -> usize {
     for (group, replicas) in &under_way {
         let replicas = replicas.clone();
         state
-            .apply(MetaCommand::FinishMove {
+            .apply(Command::FinishMove {
                 group: *group,
                 replicas,
             })

@@ -5,8 +5,7 @@ use weir_admin_api::groups::{MoveBegun, MoveReplica, SplitAccepted, SplitTo, Tra
 use weir_admin_api::nodes::{NodeChanged, Replace, Replacement};
 use weir_admin_api::repair::{Erase, Erasure, Scrub};
 use weir_admin_api::{NoArguments, Route, routes};
-use weir_cluster::meta::internal::{Command, ReplaceNode, StartMove};
-use weir_cluster::meta::{GroupId, NodeId, ReplicaId};
+use weir_cluster::meta::{Command, GroupId, NodeId, ReplaceNode, ReplicaId, StartMove};
 
 use super::convert::Convert as _;
 use super::problem::{Code, Problem};

@@ -8,8 +8,7 @@ use weir_admin_api::{NoArguments, routes};
 use weir_auth::token::{PREFIX, SecretHash};
 use weir_auth::{Grant, Grants, OwnLimits, check_expiry};
 use weir_cluster::BackupToken;
-use weir_cluster::meta::internal::Command;
-use weir_cluster::meta::{MetaState, TokenInfo};
+use weir_cluster::meta::{Command, MetaState, TokenInfo};
 use weir_http::bearer_token;
 use weir_protocol::Feature;
 
