@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
-use weir_meta::{Command, GroupId, NO_NODE_LEFT_TO_LEAD, NodeId, NodeState};
+use weir_meta::{Command, GroupId, MetaError, NodeId, NodeState};
 use weir_protocol::Feature;
 
 use super::status::NodeStatus;
@@ -74,7 +74,7 @@ impl Admin {
         self.refuse_replaced(node)?;
         let result = self.run_and_await_state(Command::Cordon(NodeId(node))).await;
         result.map_err(|error| match error {
-            CommandError::Refused(NO_NODE_LEFT_TO_LEAD) => AdminError::Impossible(format!(
+            CommandError::Refused(MetaError::NoNodeLeftToLead) => AdminError::Impossible(format!(
                 "node {node} cannot be cordoned: no active node would be left to lead"
             )),
             other => other.into(),

@@ -198,7 +198,7 @@ impl Admin {
                 stage: match split.stage {
                     SplitStage::Planned(_) => "copying",
                     SplitStage::Active(_) => "cleaning",
-                    _ => "aborting",
+                    SplitStage::Aborted => "aborting",
                 },
                 copied_bytes: slowest.copied_bytes,
                 total_bytes: slowest.total_bytes.max(slowest.copied_bytes),

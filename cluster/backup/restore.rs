@@ -13,10 +13,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_bucket::Folder;
 use weir_journal::{Disk as _, RealDisk};
-use weir_meta::{self as meta};
 use weir_meta::{
-    Address, AddressError, Addresses, Bootstrap, ClusterId, GroupId, MetaState, NewNode, NodeId, NodeUuid, ReplicaId,
-    Slot, Zone,
+    Address, AddressError, Addresses, Bootstrap, ClusterId, Command, GroupId, MetaState, NewNode, NodeId, NodeUuid,
+    ReplicaId, Slot, Zone,
 };
 use weir_proto::raft as pb;
 use weir_protocol::{Feature, StreamName, Timestamp};
@@ -225,6 +224,7 @@ fn fill_data_dir(
         groups: manifest.groups.len() as u64,
         replication_factor: manifest.replication_factor,
         version: Feature::Epochs.version(),
+        is_automatic: false,
         nodes: vec![NewNode {
             uuid: identity.uuid,
             addresses: Addresses {
@@ -236,10 +236,7 @@ fn fill_data_dir(
         }],
     };
     let mut state = MetaState::new();
-    let bootstrapped = state.apply(meta::Command::Bootstrap {
-        bootstrap: bootstrap.clone(),
-        is_automatic: false,
-    });
+    let bootstrapped = state.apply(Command::Bootstrap(bootstrap.clone()));
     bootstrapped.map_err(|error| unusable(error.to_string()))?;
 
     let mut stores = Vec::new();
@@ -270,9 +267,9 @@ fn fill_data_dir(
     }
     commands.push(crate::streams::new_epoch().encode());
     if state.cluster().is_some_and(|cluster| cluster.slots != slots) {
-        let command = meta::Command::SetSlots(slots.clone());
+        let command = Command::SetSlots(slots.clone());
         commands.push(command.encode());
-        let upgraded = state.apply(meta::Command::Upgrade { to: bootstrap.version });
+        let upgraded = state.apply(Command::Upgrade { to: bootstrap.version });
         upgraded
             .and_then(|_| state.apply(command))
             .map_err(|error| unusable(error.to_string()))?;
@@ -305,10 +302,8 @@ fn fill_data_dir(
     let tokens = manifest.tokens.iter().cloned();
     commands.extend(tokens.map(|token| token.command().encode()));
     identity.restored = commands;
-    let first_command = meta::Command::Bootstrap {
-        bootstrap: bootstrap.clone(),
-        is_automatic: Feature::Splits.is_in(bootstrap.version),
-    };
+    bootstrap.is_automatic = Feature::Splits.is_in(bootstrap.version);
+    let first_command = Command::Bootstrap(bootstrap.clone());
     identity.member = Some(Member {
         cluster: bootstrap.cluster,
         node: NODE,

@@ -341,6 +341,7 @@ fn first_member(description: &NodeDescription, nodes: Vec<NewNode>, version: u32
         },
         replication_factor: description.replication_factor,
         version,
+        is_automatic,
         nodes,
     };
     let this_member = bootstrap.members().find(|(uuid, _, _)| *uuid == description.node.uuid);
@@ -349,11 +350,7 @@ fn first_member(description: &NodeDescription, nodes: Vec<NewNode>, version: u32
         cluster: bootstrap.cluster,
         node,
         meta_replica,
-        bootstrap: Command::Bootstrap {
-            bootstrap,
-            is_automatic,
-        }
-        .encode(),
+        bootstrap: Command::Bootstrap(bootstrap).encode(),
         started: false,
         journal_cluster: None,
         peers,

@@ -193,7 +193,7 @@ fn decode_command(entry: Bytes) -> io::Result<Command> {
 fn version_set_by(command: &Command) -> Option<u32> {
     match command {
         Command::Upgrade { to } => Some(*to),
-        Command::Bootstrap { bootstrap, .. } => Some(bootstrap.version),
+        Command::Bootstrap(bootstrap) => Some(bootstrap.version),
         _ => None,
     }
 }

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use thiserror::Error;
 use weir_protocol::Feature;
 
+use crate::NEWEST_VERSION;
 use crate::hashing::HASH_VERSION;
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::limits::{MAX_GROUPS, MAX_REPLICATION_FACTOR};
 use crate::split::{Split, SplitStage, Splits};
-use crate::state::{Cluster, GroupInfo, MetaState, NEWEST_VERSION, NodeState, Replica};
+use crate::state::{Cluster, GroupInfo, MetaState, NodeState, Replica};
 use crate::tokens::{self, TokenInfo};
 
 /// The invariant that a state violates.

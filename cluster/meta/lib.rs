@@ -26,36 +26,35 @@
 //! - Every slot belongs to a group. A group's replicas are on distinct nodes, and at most one move of it is in progress.
 //! - No input causes a panic.
 
-pub mod address;
+mod address;
 mod apply;
-pub mod check;
-pub mod command;
-pub mod encode;
+mod check;
+mod command;
+mod encode;
 mod hashing;
 mod history;
-pub mod ids;
+mod ids;
 mod leadership;
 pub mod limits;
 pub mod placement;
 pub mod plan;
-pub mod slots;
+mod slots;
 mod split;
-pub mod state;
+mod state;
 mod tokens;
 
 pub use address::{Address, AddressError, Addresses, Zone};
 pub use check::StateError;
-pub use command::error::{BootstrapRefusal, MetaError, NO_NODE_LEFT_TO_LEAD, Reason};
-pub use command::reply::{Outcome, Registered, Reply, Request};
-pub use command::request::{Bootstrap, Command, NewNode, ReplaceNode, StartMove};
+pub use command::{
+    Bootstrap, BootstrapRefusal, Command, MetaError, NewNode, Outcome, Reason, Registered, ReplaceNode, Reply, Request,
+    StartMove,
+};
 pub use encode::DecodeError;
 pub use hashing::HASH_VERSION;
 pub use history::{is_later, recoveries};
 pub use ids::{ClusterId, GroupId, IdError, NodeId, NodeUuid, ReplicaId};
 pub use slots::{Slot, SlotTable, slot_of};
-pub use split::{POLICIES_PATH, SPLIT_VERSION, Split, SplitStage, Splits, Unsplittable};
-pub use state::{
-    Cluster, EPOCH_OF_COPY, EPOCH_VERSION, GroupInfo, MetaState, Move, NEWEST_VERSION, NodeInfo, NodeState, Replica,
-    TOKENS_VERSION,
-};
+pub use split::{POLICIES_PATH, Split, SplitStage, Splits, Unsplittable};
+pub use state::{Cluster, EPOCH_OF_COPY, GroupInfo, MetaState, Move, NodeInfo, NodeState, Replica};
 pub use tokens::TokenInfo;
+pub use weir_protocol::feature::NEWEST_VERSION;

@@ -10,9 +10,6 @@ use crate::limits::MAX_GROUPS;
 use crate::slots::Slot;
 use crate::state::{MetaState, Replica};
 
-/// The first cluster version with splits.
-pub const SPLIT_VERSION: u32 = Feature::Splits.version();
-
 /// The control path whose group orders the changes of policies. No split moves its slot, so that all nodes ask the same
 /// group, however old their routing tables are.
 pub const POLICIES_PATH: &str = "policies";
@@ -22,7 +19,6 @@ const MIN_SPLIT_SLOTS: usize = 2;
 
 /// The splits of a cluster: past, present and wanted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Splits {
     /// The parent of each group that a split has made.
     pub parents: BTreeMap<GroupId, GroupId>,
@@ -52,7 +48,6 @@ impl Splits {
 
 /// A split in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Split {
     /// The state's version when it began.
     pub id: u64,
@@ -66,7 +61,6 @@ pub struct Split {
 
 /// The stages of a split.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SplitStage {
     /// The child is being built for these replicas, on the nodes of its parent.
     Planned(Vec<Replica>),
@@ -78,10 +72,9 @@ pub enum SplitStage {
 
 /// Why a group cannot be split, whatever the health of the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum Unsplittable {
     /// The cluster version has no splits yet.
-    #[error("splits need cluster version {SPLIT_VERSION}: see `weir cluster upgrade`")]
+    #[error("splits need cluster version {}: see `weir cluster upgrade`", Feature::Splits.version())]
     Version,
     /// No such group.
     #[error("there is no group {0} that holds streams")]

@@ -11,15 +11,6 @@ use crate::ids::{ClusterId, GroupId, NodeId, NodeUuid, ReplicaId};
 use crate::slots::{SlotTable, slot_of};
 use crate::tokens::TokenInfo;
 
-/// The newest cluster version that this program supports. It refuses a state with a newer one.
-pub const NEWEST_VERSION: u32 = weir_protocol::feature::NEWEST_VERSION;
-
-/// The first cluster version with tokens.
-pub const TOKENS_VERSION: u32 = Feature::Tokens.version();
-
-/// The first cluster version with an [epoch](MetaState::epoch).
-pub const EPOCH_VERSION: u32 = Feature::Epochs.version();
-
 /// This bit is set in the epoch of a cluster that began with another one's streams, by a restore or as a copy.
 pub const EPOCH_OF_COPY: u64 = 1 << 63;
 
@@ -53,7 +44,7 @@ pub struct MetaState {
 pub struct Cluster {
     /// Id of the cluster.
     pub id: ClusterId,
-    /// The cluster version in force, up to [`NEWEST_VERSION`].
+    /// The cluster version in force, up to [`crate::NEWEST_VERSION`].
     pub version: u32,
     /// Version of the hash function behind slots and placement ([`crate::HASH_VERSION`]).
     pub hash_version: u32,

@@ -61,7 +61,7 @@ pub(super) async fn bootstrap_cluster(
     }
     let mut command = Command::decode(&member.bootstrap).map_err(bootstrap_error)?;
     // The node may have moved since the command was recorded, and a restored node has only placeholder addresses in it.
-    if let Command::Bootstrap { bootstrap, .. } = &mut command
+    if let Command::Bootstrap(bootstrap) = &mut command
         && let Some(recorded) = bootstrap.nodes.iter_mut().find(|node| node.uuid == own.uuid)
     {
         recorded.clone_from(own);

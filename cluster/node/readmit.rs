@@ -193,14 +193,10 @@ mod tests {
             groups: 4,
             replication_factor,
             version,
+            is_automatic: false,
             nodes: (1..=nodes).map(|number| node(number, number)).collect(),
         };
-        state
-            .apply(Command::Bootstrap {
-                bootstrap,
-                is_automatic: false,
-            })
-            .unwrap();
+        state.apply(Command::Bootstrap(bootstrap)).unwrap();
         state
     }
 

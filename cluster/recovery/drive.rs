@@ -55,12 +55,13 @@ impl Recoverer {
     }
 
     fn options(&self, request: &RecoveryRequest) -> RecoveryOptions {
-        let mut options = RecoveryOptions::default();
-        options.prefer = request.prefer.map(NodeId);
-        options.new_cluster = request.as_copy.then(|| ClusterId(uuid::Uuid::new_v4().as_u128()));
-        options.epoch = crate::streams::random_epoch();
-        options.at = self.manager.context().time.wall().as_millis() / 1000;
-        options
+        RecoveryOptions {
+            prefer: request.prefer.map(NodeId),
+            new_cluster: request.as_copy.then(|| ClusterId(uuid::Uuid::new_v4().as_u128())),
+            is_forced: false,
+            epoch: crate::streams::random_epoch(),
+            at: self.manager.context().time.wall().as_millis() / 1000,
+        }
     }
 
     async fn drive(self: &Arc<Self>, request: &RecoveryRequest) -> Result<RecoveryReport, RecoveryError> {

@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weir_protocol::Feature;
 
+use crate::NEWEST_VERSION;
 use crate::command::{Bootstrap, BootstrapRefusal, MetaError};
 use crate::hashing::HASH_VERSION;
 use crate::ids::{GroupId, NodeId};
 use crate::limits::{MAX_NODES, MAX_REPLICATION_FACTOR};
 use crate::placement::{Candidate, assign_slots, place};
 use crate::plan::meta_voters;
-use crate::state::{Cluster, GroupInfo, MetaState, NEWEST_VERSION, Replica};
+use crate::state::{Cluster, GroupInfo, MetaState, Replica};
 
 impl MetaState {
-    pub(super) fn bootstrap(&mut self, bootstrap: Bootstrap, is_automatic: bool) -> Result<(), MetaError> {
+    pub(super) fn bootstrap(&mut self, bootstrap: Bootstrap) -> Result<(), MetaError> {
         if let Some(cluster) = &self.cluster {
             return if self.was_bootstrapped_by(cluster, &bootstrap) {
                 Ok(())
@@ -31,7 +32,7 @@ impl MetaState {
             first_nodes: bootstrap.nodes.len() as u64,
             slots,
         });
-        self.splits.is_automatic = is_automatic && self.has(Feature::Splits);
+        self.splits.is_automatic = bootstrap.is_automatic && self.has(Feature::Splits);
         for node in &bootstrap.nodes {
             self.new_node(node)?;
         }

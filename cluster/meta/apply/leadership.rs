@@ -2,7 +2,7 @@
 
 use weir_protocol::Timestamp;
 
-use crate::command::error::{MetaError, NO_NODE_LEFT_TO_LEAD};
+use crate::command::MetaError;
 use crate::ids::{GroupId, NodeId};
 use crate::leadership::Pin;
 use crate::state::MetaState;
@@ -12,7 +12,7 @@ impl MetaState {
         self.present_node(node)?;
         let is_new = self.leadership.cordoned_nodes.insert(node);
         if is_new && self.active_nodes().all(|(id, _)| self.is_cordoned(id)) {
-            return Err(NO_NODE_LEFT_TO_LEAD);
+            return Err(MetaError::NoNodeLeftToLead);
         }
         self.unpin_from(node);
         Ok(())

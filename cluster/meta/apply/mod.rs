@@ -11,12 +11,11 @@ mod tokens;
 
 use weir_protocol::Feature;
 
-use crate::command::MetaError;
-use crate::command::reply::{Outcome, Reply};
-use crate::command::request::Command;
+use crate::NEWEST_VERSION;
+use crate::command::{Command, MetaError, Outcome, Reply};
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::limits::MAX_GROUPS;
-use crate::state::{GroupInfo, MetaState, NEWEST_VERSION, NodeInfo, NodeState};
+use crate::state::{GroupInfo, MetaState, NodeInfo, NodeState};
 
 impl MetaState {
     /// Applies a command. The result depends only on the state and the command. The version increases by one if the state
@@ -42,7 +41,7 @@ impl MetaState {
     /// Fails unless the cluster exists, and its version has the command.
     fn check_supported(&self, command: &Command) -> Result<(), MetaError> {
         match command.feature() {
-            None if matches!(command, Command::Bootstrap { .. }) => Ok(()),
+            None if matches!(command, Command::Bootstrap(_)) => Ok(()),
             // Without a cluster, the commands of later features report their version, as they do in every release.
             None | Some(Feature::Tokens | Feature::Epochs) if self.cluster.is_none() => Err(MetaError::NotBootstrapped),
             None => Ok(()),
@@ -55,10 +54,7 @@ impl MetaState {
             Command::RegisterNode(node) => return Ok(Reply::Registered(self.register_node(node)?)),
             Command::ReplaceNode(nodes) => return Ok(Reply::Replacing(self.replace_node(nodes.old, nodes.new)?)),
             Command::StartMove(start) => return Ok(Reply::MoveStarted(start.group, self.start_move(start)?)),
-            Command::Bootstrap {
-                bootstrap,
-                is_automatic,
-            } => self.bootstrap(bootstrap, is_automatic)?,
+            Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap)?,
             Command::Upgrade { to } => self.upgrade(to)?,
             Command::UpdateNode { node, addresses, zone } => self.update_node(node, addresses, zone)?,
             Command::SetDraining(node) => self.set_draining(node)?,

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use weir_mutant::Mutant;
 
 use crate::address::{Address, Addresses, Zone};
-use crate::command::reply::Registered;
-use crate::command::{MetaError, NewNode};
+use crate::command::{MetaError, NewNode, Registered};
 use crate::ids::{NodeId, ReplicaId};
 use crate::limits::MAX_NODES;
 use crate::plan::may_remove;

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::command::MetaError;
-use crate::command::request::StartMove;
+use crate::command::{MetaError, StartMove};
 use crate::ids::{GroupId, NodeId};
 use crate::state::MetaState;
 

@@ -2,11 +2,12 @@
 
 use thiserror::Error;
 
+use crate::NEWEST_VERSION;
 use crate::ids::{ClusterId, GroupId, NodeId, ReplicaId};
 use crate::limits::{
     MAX_GROUPS, MAX_NODES, MAX_REPLICATION_FACTOR, MAX_TOKEN_GRANTS, MAX_TOKEN_NAME_BYTES, MAX_TOKENS,
 };
-use crate::state::{NEWEST_VERSION, NodeState};
+use crate::state::NodeState;
 
 /// Why a command failed. It has not changed the state.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -86,6 +87,9 @@ pub enum MetaError {
     /// The group would have no replica left on a node in use.
     #[error("group {0} would have no replica left on a node in use")]
     LastReplica(GroupId),
+    /// The node is the last active one without a cordon.
+    #[error("no active node would be left to lead")]
+    NoNodeLeftToLead,
     /// A node cannot replace itself.
     #[error("a node cannot replace itself")]
     SameNode,
@@ -119,9 +123,6 @@ pub enum MetaError {
     )]
     InvalidToken,
 }
-
-/// Refuses a cordon of the last active node without one. Released programs send and expect it in this form.
-pub const NO_NODE_LEFT_TO_LEAD: MetaError = MetaError::LastReplica(GroupId::META);
 
 /// Why the configuration of a new cluster is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Error)]

@@ -1,8 +1,9 @@
 //! Commands to the meta group, their outcomes and errors.
 
-pub(crate) mod error;
-pub(crate) mod reply;
-pub(crate) mod request;
+mod error;
+mod reply;
+mod request;
 
 pub use error::{BootstrapRefusal, MetaError, Reason};
-pub use request::{Bootstrap, NewNode};
+pub use reply::{Outcome, Registered, Reply, Request};
+pub use request::{Bootstrap, Command, NewNode, ReplaceNode, StartMove};

@@ -15,8 +15,8 @@ use crate::tokens::TokenInfo;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each variant explains its fields")]
 pub enum Command {
-    /// Bootstraps the cluster. The state must be empty. Sets [`crate::Splits::is_automatic`] if the version has splits.
-    Bootstrap { bootstrap: Bootstrap, is_automatic: bool },
+    /// Bootstraps the cluster. The state must be empty.
+    Bootstrap(Bootstrap),
     /// Raises the cluster version, unless it is that new already. A node that does not support the version can neither apply this
     /// command nor talk to the others any more.
     Upgrade { to: u32 },
@@ -113,7 +113,7 @@ impl Command {
     /// What the cluster version must have before this is proposed: an older program could not decode it, and would stop.
     pub fn feature(&self) -> Option<Feature> {
         match self {
-            Self::Bootstrap { .. }
+            Self::Bootstrap(_)
             | Self::Upgrade { .. }
             | Self::RegisterNode(_)
             | Self::UpdateNode { .. }
@@ -172,12 +172,15 @@ pub struct ReplaceNode {
 pub struct Bootstrap {
     /// A random id, not 0.
     pub cluster: ClusterId,
-    /// First number of groups, from 1 to [`MAX_GROUPS`].
+    /// First number of groups, from 1 to [`crate::limits::MAX_GROUPS`].
     pub groups: u64,
-    /// Intended number of replicas per group, from 1 to [`MAX_REPLICATION_FACTOR`]. May exceed the number of nodes.
+    /// Intended number of replicas per group, from 1 to [`crate::limits::MAX_REPLICATION_FACTOR`].
+    /// May exceed the number of nodes.
     pub replication_factor: u32,
     /// The first cluster version. All nodes must support it.
     pub version: u32,
+    /// Sets [`crate::Splits::is_automatic`], if the version has splits.
+    pub is_automatic: bool,
     /// The nodes. The first has node id 1 and meta replica id 1, and so on.
     pub nodes: Vec<NewNode>,
 }

@@ -7,23 +7,20 @@ use weir_protocol::Timestamp;
 use super::{
     DecodeError, addresses, addresses_and_zone, cluster_id, name_and_token, required, set, token_message, uuid_bytes,
 };
-use crate::command::request::{Bootstrap, Command, NewNode, ReplaceNode, StartMove};
+use crate::command::{Bootstrap, Command, NewNode, ReplaceNode, StartMove};
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::slots::SlotTable;
 
 impl From<&Command> for pb::Command {
     fn from(command: &Command) -> Self {
         let kind = match command {
-            Command::Bootstrap {
-                bootstrap,
-                is_automatic,
-            } => Kind::Bootstrap(pb::Bootstrap {
+            Command::Bootstrap(bootstrap) => Kind::Bootstrap(pb::Bootstrap {
                 cluster: uuid_bytes(bootstrap.cluster.0),
                 groups: bootstrap.groups,
                 replication_factor: bootstrap.replication_factor,
                 nodes: bootstrap.nodes.iter().map(pb::NewNode::from).collect(),
                 version: (bootstrap.version != 1).then_some(bootstrap.version),
-                is_automatic: *is_automatic,
+                is_automatic: bootstrap.is_automatic,
             }),
             Command::RegisterNode(node) => Kind::RegisterNode(node.into()),
             Command::UpdateNode {
@@ -115,10 +112,7 @@ impl TryFrom<pb::Command> for Command {
 
     fn try_from(message: pb::Command) -> Result<Self, DecodeError> {
         Ok(match required(message.kind, "command")? {
-            Kind::Bootstrap(message) => Self::Bootstrap {
-                is_automatic: message.is_automatic,
-                bootstrap: bootstrap(message)?,
-            },
+            Kind::Bootstrap(message) => Self::Bootstrap(bootstrap(message)?),
             Kind::RegisterNode(node) => Self::RegisterNode(node.try_into()?),
             Kind::UpdateNode(update) => {
                 let (addresses, zone) = addresses_and_zone(update.addresses)?;
@@ -193,6 +187,7 @@ fn bootstrap(message: pb::Bootstrap) -> Result<Bootstrap, DecodeError> {
         groups: message.groups,
         replication_factor: message.replication_factor,
         version: message.version.unwrap_or(1),
+        is_automatic: message.is_automatic,
         nodes: nodes.collect::<Result<_, _>>()?,
     })
 }

@@ -61,6 +61,8 @@ impl From<&MetaError> for pb::Error {
             },
             MetaError::Full(group) => group_error(19, *group),
             MetaError::LastReplica(group) => group_error(20, *group),
+            // It shares the code, as the meta group has no moves.
+            MetaError::NoNodeLeftToLead => group_error(20, GroupId::META),
             MetaError::SameNode => code(21),
             MetaError::NotRemovable { node, reasons } => Self {
                 reasons: reasons.iter().map(pb::Reason::from).collect(),
@@ -121,6 +123,7 @@ impl TryFrom<pb::Error> for MetaError {
                 node: node()?,
             },
             19 => Self::Full(group()?),
+            20 if group()? == GroupId::META => Self::NoNodeLeftToLead,
             20 => Self::LastReplica(group()?),
             21 => Self::SameNode,
             22 => Self::NotRemovable {

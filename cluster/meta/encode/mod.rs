@@ -26,9 +26,7 @@ use weir_proto::meta as pb;
 
 use crate::address::{Addresses, Zone};
 use crate::check::StateError;
-use crate::command::reply::Outcome;
-use crate::command::request::Command;
-use crate::command::{MetaError, NewNode};
+use crate::command::{Command, MetaError, NewNode, Outcome};
 use crate::ids::{ClusterId, GroupId, NodeId, NodeUuid, ReplicaId};
 use crate::state::{MetaState, Move, NodeState, Replica};
 use crate::tokens::TokenInfo;

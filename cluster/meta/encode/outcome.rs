@@ -3,7 +3,7 @@
 use weir_proto::meta::{self as pb, outcome::Kind};
 
 use super::{DecodeError, group_id, node_id, replica_id, required, set};
-use crate::command::reply::{Outcome, Registered, Reply};
+use crate::command::{Outcome, Registered, Reply};
 
 impl From<&Outcome> for pb::Outcome {
     fn from(outcome: &Outcome) -> Self {

@@ -8,10 +8,11 @@ use super::{
     DecodeError, addresses, addresses_and_zone, cluster_id, group_id, name_and_token, node_id, node_state, replica_id,
     required, set, state_code, token_message, uuid, uuid_bytes,
 };
+use crate::NEWEST_VERSION;
 use crate::check::StateError;
 use crate::ids::{GroupId, NodeId};
 use crate::slots::SlotTable;
-use crate::state::{Cluster, GroupInfo, MetaState, Move, NEWEST_VERSION, NodeInfo, Replica};
+use crate::state::{Cluster, GroupInfo, MetaState, Move, NodeInfo, Replica};
 
 impl From<&MetaState> for pb::State {
     fn from(state: &MetaState) -> Self {

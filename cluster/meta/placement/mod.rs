@@ -3,7 +3,7 @@
 
 mod replicas;
 mod slots;
-pub(crate) mod space;
+mod space;
 mod target;
 
 pub use replicas::{Candidate, place};
@@ -12,4 +12,3 @@ pub use space::{NodeSpace, Space, copy_bytes};
 pub use target::choose_target;
 
 pub(crate) use replicas::pick;
-pub(crate) use target::choose_target_with_room;

@@ -1,9 +1,9 @@
 //! Planning around nodes that have not responded for a long time.
 
 use super::moves::necessary_moves;
-use crate::command::request::StartMove;
+use crate::command::StartMove;
 use crate::ids::NodeId;
-use crate::placement::space::Space;
+use crate::placement::Space;
 use crate::state::{GroupInfo, MetaState, NodeState};
 
 /// A copy of `state` for the planners, in which the `dead` nodes are lost. The replicated state keeps them in use, so a node

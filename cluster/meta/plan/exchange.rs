@@ -10,12 +10,7 @@ use crate::state::MetaState;
 
 /// Transfers that together relieve a node that leads too much. All nodes that they touch end below its load, so exchanges cannot
 /// go in a circle.
-pub fn leader_exchange(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) -> Vec<(GroupId, NodeId, NodeId)> {
-    exchange_among(state, leaders, &|_, _| true)
-}
-
-/// [`leader_exchange`], with only some targets.
-pub(super) fn exchange_among(state: &MetaState, leaders: &Leaders, is_allowed: IsAllowed<'_>) -> Vec<Transfer> {
+pub fn leader_exchange(state: &MetaState, leaders: &Leaders, is_allowed: IsAllowed<'_>) -> Vec<Transfer> {
     let planner = Planner::new(state, is_allowed);
     if !planner.is_uneven(leaders) {
         return Vec::new();

@@ -7,26 +7,21 @@ use crate::ids::{GroupId, NodeId};
 use crate::state::{MetaState, NodeState};
 
 /// The node of each group's leader.
-pub(super) type Leaders = BTreeMap<GroupId, NodeId>;
+pub type Leaders = BTreeMap<GroupId, NodeId>;
 
 /// A group, its leader's node, and the target node.
-pub(super) type Transfer = (GroupId, NodeId, NodeId);
+pub type Transfer = (GroupId, NodeId, NodeId);
 
 /// Whether a plan may place a group's leader on a node.
-pub(super) type IsAllowed<'a> = &'a dyn Fn(GroupId, NodeId) -> bool;
+pub type IsAllowed<'a> = &'a dyn Fn(GroupId, NodeId) -> bool;
 
 /// Leadership transfers, each with the group, its leader's node, and the target node. Afterwards, no leader is on a node
 /// that is being emptied, and no transfer would spread the led slots more evenly. There is at most
 /// one transfer per group.
 ///
-/// `leaders` has the node of each group's leader, if it is known. A target must be a member both before and after the
-/// group's current move.
-pub fn leader_balance(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) -> Vec<(GroupId, NodeId, NodeId)> {
-    balance_among(state, leaders, &|_, _| true)
-}
-
-/// [`leader_balance`], with only some targets.
-pub(super) fn balance_among(state: &MetaState, leaders: &Leaders, is_allowed: IsAllowed<'_>) -> Vec<Transfer> {
+/// `leaders` has the node of each group's leader, if it is known. A target must be allowed, and a member both before and
+/// after the group's current move.
+pub fn leader_balance(state: &MetaState, leaders: &Leaders, is_allowed: IsAllowed<'_>) -> Vec<Transfer> {
     let mut placed: BTreeMap<GroupId, NodeId> = leaders
         .iter()
         .filter(|(group, _)| state.group(**group).is_some())

@@ -16,7 +16,7 @@ mod voters;
 
 pub use dead::{assuming_lost, startable_moves};
 pub use exchange::leader_exchange;
-pub use leaders::leader_balance;
+pub use leaders::{IsAllowed, Leaders, Transfer, leader_balance};
 pub use moves::{groups_without_room, is_stranded, necessary_moves};
 pub use rebalance::optional_moves;
 pub use recovery::{GroupPlan, Loss, PlanError, RecoveryOptions, RecoveryPlan, ReplicaSummary, recovery};

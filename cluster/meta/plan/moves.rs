@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::command::request::{Command, StartMove};
+use crate::command::{Command, StartMove};
 use crate::ids::{GroupId, NodeId, ReplicaId};
-use crate::placement::choose_target_with_room;
-use crate::placement::space::Space;
+use crate::placement::{Space, choose_target};
 use crate::state::{GroupInfo, MetaState, NodeState};
 
 /// Why a group needs a move. The most urgent reason comes first.
@@ -83,7 +82,7 @@ fn plan_move(state: &MetaState, space: &Space, group: GroupId) -> Option<StartMo
             Need::Add => None,
             Need::ReplaceDraining => replica_on(state, info, |node| node == NodeState::Draining),
         };
-        let to = choose_target_with_room(state, space, group, from)?;
+        let to = choose_target(state, space, group, from)?;
         Some(StartMove {
             group,
             from,

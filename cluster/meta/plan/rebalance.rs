@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::address::Zone;
-use crate::command::request::{Command, StartMove};
+use crate::command::{Command, StartMove};
 use crate::ids::{GroupId, NodeId, ReplicaId};
-use crate::placement::space::Space;
+use crate::placement::Space;
 use crate::state::{GroupInfo, MetaState, NodeState};
 
 /// Commands that replace replicas to spread groups over more zones and, once that is done, to even out the

@@ -14,8 +14,7 @@ use weir_protocol::Feature;
 use super::survivors::{Candidate, choose};
 use super::{drops, meta_voters};
 use crate::check::StateError;
-use crate::command::NewNode;
-use crate::command::request::Command;
+use crate::command::{Command, NewNode};
 use crate::encode::DecodeError;
 use crate::history::{note_dropped, recoveries};
 use crate::ids::{ClusterId, GroupId, NodeId, ReplicaId};
@@ -30,7 +29,6 @@ const MARGIN: u64 = 1000;
 
 /// The operator's choices, and the values that a plan cannot draw itself.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct RecoveryOptions {
     /// The node whose history counts where replicas conflict.
     pub prefer: Option<NodeId>,
@@ -46,7 +44,6 @@ pub struct RecoveryOptions {
 
 /// How a cluster continues.
 #[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
 pub struct RecoveryPlan {
     /// The nodes that continue.
     pub survivors: Vec<u64>,
@@ -73,7 +70,6 @@ pub struct RecoveryPlan {
 
 /// How one group continues.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct GroupPlan {
     /// The group; 0 is the meta group.
     pub group: u64,
@@ -90,7 +86,6 @@ pub struct GroupPlan {
 /// What a group loses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Loss {
     /// A majority has survived.
     Nothing,
@@ -104,7 +99,6 @@ pub enum Loss {
 
 /// How recent a replica is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct ReplicaSummary {
     /// Its node.
     pub node: u64,
@@ -116,7 +110,6 @@ pub struct ReplicaSummary {
 
 /// Why there is no plan.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum PlanError {
     /// No survivor has a state of the meta group.
     #[error("no node that responds has the cluster's state")]

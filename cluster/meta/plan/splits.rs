@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::exchange::can_spread;
 use super::rebalance::optional_moves;
 use crate::ids::GroupId;
-use crate::placement::space::Space;
+use crate::placement::Space;
 use crate::state::MetaState;
 
 /// A node may have this percentage of the mean load before smaller groups are needed.

@@ -1,15 +1,15 @@
 //! Balances the leaders within the limits that the nodes' health and the operators set.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use weir_protocol::Timestamp;
 
-use super::exchange::exchange_among;
-use super::leaders::{balance_among, can_lead};
+use super::exchange::leader_exchange;
+use super::leaders::{Leaders, Transfer, can_lead, leader_balance};
 use crate::ids::{GroupId, NodeId};
 use crate::state::MetaState;
 
-/// The transfers of [`super::leader_balance`], or else those of [`super::leader_exchange`], among the nodes that may lead.
+/// The transfers of [`leader_balance`], or else those of [`leader_exchange`], among the nodes that may lead.
 ///
 /// A node that is cordoned, or for which `may_lead` is false, gets no group. It is not emptied either: it may only have missed
 /// one survey, and otherwise hands its groups over by itself.
@@ -18,10 +18,10 @@ use crate::state::MetaState;
 /// holds back a leader whose node is being drained.
 pub fn leader_transfers(
     state: &MetaState,
-    leaders: &BTreeMap<GroupId, NodeId>,
+    leaders: &Leaders,
     now: Timestamp,
     may_lead: impl Fn(GroupId, NodeId) -> bool,
-) -> Vec<(GroupId, NodeId, NodeId)> {
+) -> Vec<Transfer> {
     let mut pinned = BTreeSet::new();
     let mut relieved: BTreeSet<NodeId> = BTreeSet::new();
     for (group, pin) in &state.leadership.pins {
@@ -42,9 +42,9 @@ pub fn leader_transfers(
         let reverts_transfer = pinned.contains(&group) || relieved.contains(&node);
         must_move || !reverts_transfer
     };
-    let transfers = balance_among(state, leaders, &is_allowed);
+    let transfers = leader_balance(state, leaders, &is_allowed);
     if transfers.is_empty() {
-        exchange_among(state, leaders, &is_allowed)
+        leader_exchange(state, leaders, &is_allowed)
     } else {
         transfers
     }

@@ -9,7 +9,7 @@ use weir_meta::{
 };
 use weir_proto::meta::BackupPoint;
 
-use crate::support::{addresses, bootstrap, bootstrapped, finish_all, ids, manual, node, nodes_of, on_host, register};
+use crate::support::{addresses, bootstrap, bootstrapped, finish_all, ids, node, nodes_of, on_host, register};
 
 fn refused(state: &mut MetaState, command: Command) -> MetaError {
     let before = state.clone();
@@ -39,7 +39,7 @@ fn bootstrap_happens_once() {
         MetaError::NotBootstrapped
     );
     let command = bootstrap(16, 3, &["a", "b", "c"]);
-    let outcome = state.apply(manual(command.clone())).unwrap();
+    let outcome = state.apply(Command::Bootstrap(command.clone())).unwrap();
     assert_eq!((outcome.version, state.version()), (1, 1));
     state.check().unwrap();
     assert_eq!(state.groups().len(), 16);
@@ -53,7 +53,7 @@ fn bootstrap_happens_once() {
         state.cluster().map(|c| c.slots.group(weir_meta::slot_of("events")))
     );
 
-    assert_eq!(repeated(&mut state, manual(command.clone())), Reply::Done);
+    assert_eq!(repeated(&mut state, Command::Bootstrap(command.clone())), Reply::Done);
     let another = [
         bootstrap(15, 3, &["a", "b", "c"]),
         bootstrap(16, 2, &["a", "b", "c"]),
@@ -69,13 +69,13 @@ fn bootstrap_happens_once() {
         },
     ];
     for another in another {
-        let error = refused(&mut state, manual(another));
+        let error = refused(&mut state, Command::Bootstrap(another));
         assert_eq!(error, MetaError::AlreadyBootstrapped(crate::support::CLUSTER));
     }
     // A repeated bootstrap is recognized even if the cluster has changed since.
     register(&mut state, on_host(1, 77, "a"));
     register(&mut state, node(4, "a"));
-    assert_eq!(repeated(&mut state, manual(command)), Reply::Done);
+    assert_eq!(repeated(&mut state, Command::Bootstrap(command)), Reply::Done);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn bootstrap_refuses_invalid_settings() {
     ];
     for (command, why) in cases {
         assert_eq!(
-            refused(&mut MetaState::new(), manual(command)),
+            refused(&mut MetaState::new(), Command::Bootstrap(command)),
             MetaError::Bootstrap(why)
         );
     }

@@ -8,7 +8,7 @@ use weir_meta::{
     TokenInfo, Zone,
 };
 
-use crate::support::{addresses, manual};
+use crate::support::addresses;
 
 pub(crate) fn zone() -> impl Strategy<Value = Zone> {
     select(vec!["", "a", "b", "c"]).prop_map(|zone| zone.parse().unwrap())
@@ -32,6 +32,7 @@ pub(crate) fn bootstrap() -> impl Strategy<Value = Bootstrap> {
         groups,
         replication_factor,
         version,
+        is_automatic: false,
         nodes: (1..)
             .zip(zones)
             .map(|(number, zone)| NewNode {
@@ -71,7 +72,7 @@ fn token(hash: u8) -> TokenInfo {
 /// Any command, mostly about existing ids.
 pub(crate) fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
-        1 => (bootstrap(), 0..3u128).prop_map(|(found, id)| manual(Bootstrap { cluster: ClusterId(id), ..found })),
+        1 => (bootstrap(), 0..3u128).prop_map(|(found, id)| Command::Bootstrap(Bootstrap { cluster: ClusterId(id), ..found })),
         6 => node().prop_map(Command::RegisterNode),
         2 => (node_id(), host(), zone())
             .prop_map(|(node, addresses, zone)| Command::UpdateNode { node, addresses, zone }),

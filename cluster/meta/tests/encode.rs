@@ -12,7 +12,7 @@ use weir_meta::{
 use weir_proto::meta as pb;
 
 use crate::commands::command;
-use crate::support::{bootstrapped, manual, node, register};
+use crate::support::{bootstrapped, node, register};
 
 fn fnv(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |digest, byte| {
@@ -65,15 +65,16 @@ fn messages_match_golden_bytes() {
         groups: 2,
         replication_factor: 3,
         version,
+        is_automatic: false,
         nodes: vec![new_node.clone()],
     };
     let commands = [
         (
-            manual(found(1)),
+            Command::Bootstrap(found(1)),
             "0a3e0a10000000000000000000000000000000061002180322260a100000000000000000000000000000000512120a03703a311203633a321a03613a33220161",
         ),
         (
-            manual(found(2)),
+            Command::Bootstrap(found(2)),
             "0a400a10000000000000000000000000000000061002180322260a100000000000000000000000000000000512120a03703a311203633a321a03613a332201612802",
         ),
         (
@@ -190,6 +191,7 @@ fn messages_match_golden_bytes() {
             },
             "081620074202080142070803100818ac02",
         ),
+        (MetaError::NoNodeLeftToLead, "08142800"),
         (MetaError::UnknownVersion(9), "08184809"),
         (MetaError::NeedsVersion(3), "08194803"),
         (MetaError::TokenExists, "081a"),
@@ -223,6 +225,7 @@ fn every_error_round_trips() {
         MetaError::AlreadyHosted { group, node },
         MetaError::Full(group),
         MetaError::LastReplica(group),
+        MetaError::NoNodeLeftToLead,
         MetaError::SameNode,
         MetaError::NoIdLeft,
         MetaError::UnknownVersion(9),

@@ -13,7 +13,7 @@ use weir_meta::{
 };
 
 use crate::commands::{bootstrap, command, node};
-use crate::support::{assert_settled, best_spread, finish_all, ids, manual, spread, start_all};
+use crate::support::{ANYWHERE, assert_settled, best_spread, finish_all, ids, spread, start_all};
 
 /// One step of a history: a random command, or one that fits the state.
 #[derive(Debug, Clone)]
@@ -157,7 +157,7 @@ fn assert_invariants(state: &MetaState) {
 /// Runs a history, and checks every state. Returns the last state and the log.
 fn run(bootstrap: Bootstrap, steps: &[Step]) -> (MetaState, Vec<Command>) {
     let (mut state, mut log, mut seen) = (MetaState::new(), Vec::new(), Seen::default());
-    let first = manual(bootstrap);
+    let first = Command::Bootstrap(bootstrap);
     state.apply(first.clone()).unwrap();
     log.push(first);
     assert_invariants(&state);
@@ -328,12 +328,12 @@ proptest! {
             .zip(&picks)
             .map(|((id, group), pick)| (*id, pick.get(&group.replicas).node))
             .collect();
-        for (group, from, to) in leader_balance(&state, &leaders) {
+        for (group, from, to) in leader_balance(&state, &leaders, ANYWHERE) {
             prop_assert_eq!(leaders.insert(group, to), Some(from));
             prop_assert_eq!(state.node(to).unwrap().state, NodeState::Active);
             prop_assert!(state.group(group).unwrap().wanted().iter().any(|replica| replica.node == to));
             prop_assert!(state.group(group).unwrap().replica_on(to).is_some());
         }
-        prop_assert_eq!(leader_balance(&state, &leaders), vec![]);
+        prop_assert_eq!(leader_balance(&state, &leaders, ANYWHERE), vec![]);
     }
 }

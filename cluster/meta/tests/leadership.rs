@@ -100,10 +100,7 @@ fn cordon_moves_no_data_and_leaves_one_node() {
     }
     assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
     assert_eq!(optional_moves(&state, &Space::default(), 4), []);
-    assert_eq!(
-        apply(&mut state, Cordon(NodeId(3))),
-        Err(MetaError::LastReplica(GroupId(0)))
-    );
+    assert_eq!(apply(&mut state, Cordon(NodeId(3))), Err(MetaError::NoNodeLeftToLead));
     assert!(!state.is_cordoned(NodeId(3)));
     apply(&mut state, Uncordon(NodeId(1))).unwrap();
     apply(&mut state, Cordon(NodeId(3))).unwrap();

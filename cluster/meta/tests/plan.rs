@@ -10,7 +10,8 @@ use weir_meta::plan::{
 use weir_meta::{Command, GroupId, MetaState, NodeId, Reason, ReplaceNode, ReplicaId, StartMove};
 
 use crate::support::{
-    assert_settled, best_spread, bootstrapped, finish_all, node, nodes_of, on_host, register, spread, start_all,
+    ANYWHERE, assert_settled, best_spread, bootstrapped, finish_all, node, nodes_of, on_host, register, spread,
+    start_all,
 };
 
 /// Plans and finishes moves until nothing is left to do. Returns the number of rounds.
@@ -257,15 +258,15 @@ fn counts(leaders: &BTreeMap<GroupId, NodeId>) -> BTreeMap<NodeId, usize> {
 fn leaders_spread_and_leave_draining_nodes() {
     let mut state = bootstrapped(16, 3, &["", "", ""]);
     let mut leaders: BTreeMap<_, _> = state.groups().keys().map(|group| (*group, NodeId(1))).collect();
-    for (group, from, to) in leader_balance(&state, &leaders) {
+    for (group, from, to) in leader_balance(&state, &leaders, ANYWHERE) {
         assert_eq!((from, leaders.insert(group, to)), (NodeId(1), Some(NodeId(1))));
     }
     let spread = counts(&leaders);
     assert!(spread.values().all(|count| (5..=6).contains(count)), "{spread:?}");
-    assert_eq!(leader_balance(&state, &leaders), []);
+    assert_eq!(leader_balance(&state, &leaders, ANYWHERE), []);
 
     state.apply(Command::SetDraining(NodeId(2))).unwrap();
-    let suggestions = leader_balance(&state, &leaders);
+    let suggestions = leader_balance(&state, &leaders, ANYWHERE);
     assert_eq!(suggestions.len(), spread[&NodeId(2)]);
     for (group, from, to) in suggestions {
         assert_eq!(from, NodeId(2));
@@ -273,8 +274,8 @@ fn leaders_spread_and_leave_draining_nodes() {
     }
     assert_eq!(counts(&leaders), [(NodeId(1), 8), (NodeId(3), 8)].into());
     // Unknown groups, and groups without a known leader, are ignored.
-    assert_eq!(leader_balance(&state, &[(GroupId(99), NodeId(1))].into()), []);
-    assert_eq!(leader_balance(&state, &BTreeMap::new()), []);
+    assert_eq!(leader_balance(&state, &[(GroupId(99), NodeId(1))].into(), ANYWHERE), []);
+    assert_eq!(leader_balance(&state, &BTreeMap::new(), ANYWHERE), []);
 }
 
 #[test]
@@ -290,9 +291,9 @@ fn leader_balance_skips_leaving_and_incoming_replicas() {
             to: Some(third),
         }))
         .unwrap();
-    assert_eq!(leader_balance(&state, &[(group, NodeId(2))].into()), []);
+    assert_eq!(leader_balance(&state, &[(group, NodeId(2))].into(), ANYWHERE), []);
     assert_eq!(
-        leader_balance(&state, &[(group, NodeId(1))].into()),
+        leader_balance(&state, &[(group, NodeId(1))].into(), ANYWHERE),
         [(group, NodeId(1), NodeId(2))]
     );
 }

@@ -143,8 +143,10 @@ fn diverged_replica_continues_only_if_preferred_and_the_others_files_stay() {
     survivors[0].replicas[1].log.as_mut().unwrap().divergence = "a cause".to_owned();
     assert_eq!(outcome(&plan(&survivors)), (2, Loss::Nothing, vec![1]));
 
-    let mut options = RecoveryOptions::default();
-    options.prefer = Some(NodeId(1));
+    let mut options = RecoveryOptions {
+        prefer: Some(NodeId(1)),
+        ..RecoveryOptions::default()
+    };
     let preferred = recovery(&survivors, options).unwrap();
     assert_eq!(outcome(&preferred), (1, Loss::RecentWrites, vec![2, 3]));
     assert_eq!(preferred.state.recovery().unwrap().kept_replicas.len(), 2);
@@ -234,8 +236,10 @@ fn uncommitted_registration_is_forgotten() {
 fn repeated_recovery_of_a_copy_keeps_its_new_id() {
     let original = bootstrapped(1, 1, &[""]);
     let as_copy = |state: &MetaState, id| {
-        let mut options = RecoveryOptions::default();
-        options.new_cluster = Some(ClusterId(id));
+        let options = RecoveryOptions {
+            new_cluster: Some(ClusterId(id)),
+            ..RecoveryOptions::default()
+        };
         recovery(&[survivor(state, 1, (1, 5), (1, 5))], options).unwrap().state
     };
     let repeated = as_copy(&as_copy(&original, 77), 88);

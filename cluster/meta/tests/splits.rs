@@ -5,11 +5,12 @@ use weir_meta::plan::{leader_balance, leader_exchange, necessary_moves, next_spl
 use weir_meta::{Bootstrap, Command, GroupId, MetaError, MetaState, SplitStage};
 use weir_protocol::Feature;
 
-use crate::support::{bootstrap, bootstrapped, finish_all, node, register, start_all};
+use crate::support::{ANYWHERE, bootstrap, bootstrapped, finish_all, node, register, start_all};
 
 fn first(nodes: usize) -> Bootstrap {
     Bootstrap {
         version: Feature::Splits.version(),
+        is_automatic: true,
         ..bootstrap(nodes as u64, 3, &vec![""; nodes])
     }
 }
@@ -26,13 +27,7 @@ fn run(state: &mut MetaState, command: Command) {
 
 fn automatic(nodes: usize) -> MetaState {
     let mut state = MetaState::new();
-    run(
-        &mut state,
-        Command::Bootstrap {
-            bootstrap: first(nodes),
-            is_automatic: true,
-        },
-    );
+    run(&mut state, Command::Bootstrap(first(nodes)));
     state
 }
 
@@ -93,13 +88,7 @@ fn split_gives_child_half_of_slots() {
             slots: before.slots_of(parent).len() as u64,
         },
     );
-    run(
-        &mut state,
-        Command::Bootstrap {
-            bootstrap: first(3),
-            is_automatic: true,
-        },
-    );
+    run(&mut state, Command::Bootstrap(first(3)));
     assert_eq!(next_splits(&state), [GroupId(0); 0]);
 }
 
@@ -137,15 +126,10 @@ fn no_split_for_load_imposed_by_zones() {
     let mut state = MetaState::new();
     let first = Bootstrap {
         version: Feature::Splits.version(),
+        is_automatic: true,
         ..bootstrap(3, 3, &["a", "b", "c"])
     };
-    run(
-        &mut state,
-        Command::Bootstrap {
-            bootstrap: first,
-            is_automatic: true,
-        },
-    );
+    run(&mut state, Command::Bootstrap(first));
     register(&mut state, node(4, "a"));
     settle(&mut state);
     // The nodes of b and c have every slot. These splits spread the leaders.
@@ -176,9 +160,9 @@ fn growing_cluster_spreads_slots_with_few_groups() {
                 let elected = groups.iter().map(|(id, group)| (*id, group.replicas[replica].node));
                 let mut leaders = std::collections::BTreeMap::from_iter(elected);
                 loop {
-                    let mut transfers = leader_balance(&state, &leaders);
+                    let mut transfers = leader_balance(&state, &leaders, ANYWHERE);
                     if transfers.is_empty() {
-                        transfers = leader_exchange(&state, &leaders);
+                        transfers = leader_exchange(&state, &leaders, ANYWHERE);
                     }
                     if transfers.is_empty() {
                         break;

@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use weir_meta::plan::IsAllowed;
 use weir_meta::{
     Addresses, Bootstrap, ClusterId, Command, GroupId, GroupInfo, MetaState, NewNode, NodeId, NodeState, NodeUuid,
     Registered, ReplicaId, Reply, StartMove,
 };
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
+
+/// Lets every node lead every group.
+pub(crate) const ANYWHERE: IsAllowed<'static> = &|_, _| true;
 
 pub(crate) fn addresses(host: u64) -> Addresses {
     Addresses {
@@ -37,21 +41,16 @@ pub(crate) fn bootstrap(groups: u64, factor: u32, zones: &[&str]) -> Bootstrap {
         groups,
         replication_factor: factor,
         version: 1,
-        nodes: (1..).zip(zones).map(|(number, zone)| node(number, zone)).collect(),
-    }
-}
-
-/// The command for a cluster that splits only when it is asked to.
-pub(crate) fn manual(bootstrap: Bootstrap) -> Command {
-    Command::Bootstrap {
-        bootstrap,
         is_automatic: false,
+        nodes: (1..).zip(zones).map(|(number, zone)| node(number, zone)).collect(),
     }
 }
 
 pub(crate) fn bootstrapped(groups: u64, factor: u32, zones: &[&str]) -> MetaState {
     let mut state = MetaState::new();
-    state.apply(manual(bootstrap(groups, factor, zones))).unwrap();
+    state
+        .apply(Command::Bootstrap(bootstrap(groups, factor, zones)))
+        .unwrap();
     state
 }
 
