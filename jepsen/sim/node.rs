@@ -13,7 +13,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::sync::Notify;
 use turmoil::net::TcpListener;
 use weir_cluster::{
-    Network, Node, NodeOptions, NodeSetup, Platform, Probe, RepairOptions, StorageKind, Threads, TierOptions, Versions,
+    Network, Node, NodeOptions, NodeSetup, Platform, Probe, RepairOptions, StorageKind, Threads, TierOptions,
 };
 use weir_http::{FrontEnd, Settings, ShutdownSignal};
 use weir_journal::Journal;
@@ -25,6 +25,7 @@ use crate::files::SimFiles;
 use crate::jobs::Jobs;
 use crate::journal::Steps;
 use crate::network::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, SimNetwork, Traced, listen_for_peers, node_name};
+use crate::upgrade::Program;
 use crate::webhook::Poster;
 use crate::{admin, encryption, split, trace};
 
@@ -79,8 +80,8 @@ pub struct Machine {
     pub why_not_ready: RefCell<Option<String>>,
     /// Asks the process for a graceful shutdown.
     pub stop: Notify,
-    /// The cluster versions that its program supports.
-    pub program: Cell<Versions>,
+    /// The program that its next process runs.
+    pub program: Cell<Program>,
     /// A pending command of an operator.
     pub order: RefCell<Option<Order>>,
     /// Signals a pending command.
@@ -163,7 +164,7 @@ fn options(
         election_timeout: plan.election_timeout,
         keep_log_bytes: plan.keep_log_bytes,
         upgrade_after: Duration::ZERO,
-        versions: machine.program.get(),
+        versions: machine.program.get().versions(),
         platform: Platform {
             disk: Arc::new(machine.disk.clone()),
             files: Arc::new(SimFiles(machine.disk.clone())),
@@ -199,7 +200,7 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
     // The machines of a copy follow those of its original.
     let offset = (machine.number - 1) / plan.nodes * plan.nodes;
     let options = options(machine, plan, listening, SimNetwork { tls, offset });
-    let program = options.versions;
+    let program = machine.program.get();
     let mut setup = NodeSetup::from(options).with_tier(machine.tier.clone());
     if plan.keeps_log_for_absent_members {
         setup = setup.with_log_for_absent_members(true);

@@ -152,17 +152,13 @@ impl Plan {
         }
         if variant.splits {
             // Splits begin only once the upgrade has ended.
-            self.upgrade = self
-                .upgrade
-                .filter(|_| self.seed.is_multiple_of(3))
-                .map(Upgrade::since_last);
+            self.upgrade = self.upgrade.filter(|_| self.seed.is_multiple_of(3));
             self.look_at_one_of = self.look_at_one_of.max(40);
         }
         if let Some(workload) = variant.workload {
             let rng = &mut Rng::of(self.seed, workload.name());
             self.workloads = vec![(workload, clients(rng, self.cluster.nodes as u64))];
             if workload == Workload::Subscriptions {
-                self.upgrade = self.upgrade.map(Upgrade::since_last);
                 // Subscriptions change the state often, and each look at it costs as much as all else in a step.
                 self.look_at_one_of = self.look_at_one_of.max(40);
                 if variant.sick.is_none() {
@@ -170,7 +166,6 @@ impl Plan {
                 }
             }
             if workload == Workload::Retention {
-                self.upgrade = self.upgrade.map(Upgrade::since_last);
                 self.look_at_one_of = self.look_at_one_of.max(40);
                 // The operator and a live reader come on top.
                 self.workloads[0].1 += 2;
@@ -241,7 +236,7 @@ impl Plan {
     }
 
     /// By how much clocks may mislead the cluster. One wrong clock of three or more does not, unless it is so little wrong that
-    /// it counts as right. In the cluster's first version, it does.
+    /// it counts as right.
     fn clock_error_ms(&self) -> u64 {
         let faults = self.faults.iter().filter_map(|timed| match timed.fault {
             Fault::Clock(node, skew_ms) => Some((node, skew_ms)),
@@ -252,7 +247,7 @@ impl Plan {
         let errors: Vec<(usize, u64)> = errors.map(|(node, skew_ms)| (node, skew_ms.unsigned_abs())).collect();
         let wrong: BTreeSet<usize> = errors.iter().map(|(node, _)| *node).collect();
         let errors_ms = errors.into_iter().map(|(_, error_ms)| error_ms);
-        if wrong.len() <= 1 && self.cluster.nodes >= 3 && self.upgrade.is_none() {
+        if wrong.len() <= 1 && self.cluster.nodes >= 3 {
             return errors_ms.filter(|error_ms| *error_ms <= RIGHT_MS).max().unwrap_or(0);
         }
         2 * errors_ms.max().unwrap_or(0)

@@ -4,23 +4,43 @@ use weir_cluster::Versions;
 
 use crate::rng::Rng;
 
-/// The versions that the older program supports.
-const OLD: Versions = Versions { oldest: 1, newest: 1 };
+/// The newest cluster version of the last release.
+const RELEASED_VERSION: u32 = 10;
 
-/// The versions that the program before this one supports.
-const LAST: Versions = Versions {
-    oldest: 1,
-    newest: Versions::KNOWN.newest - 1,
-};
-
-/// Percentage of seeds whose nodes begin with the older program.
+/// Percentage of seeds whose nodes begin with the released program.
 const UPGRADED_SEEDS: u64 = 40;
+
+/// The program that a node runs. Both are this build, and differ at most in the cluster versions that they support.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Program {
+    /// The last release.
+    Released,
+    /// The next release.
+    Current,
+}
+
+impl Program {
+    pub(crate) const fn versions(self) -> Versions {
+        match self {
+            Self::Released => Versions {
+                newest: RELEASED_VERSION,
+                ..Versions::KNOWN
+            },
+            Self::Current => Versions::KNOWN,
+        }
+    }
+
+    /// Whether a cluster can switch to a version that this program lacks.
+    pub(crate) const fn may_be_too_old(self) -> bool {
+        self.versions().newest < Versions::KNOWN.newest
+    }
+}
 
 /// A rolling upgrade. Its operator does not wait for the end before raising the version.
 #[derive(Debug, Clone)]
 pub struct Upgrade {
     /// The program with which each node begins.
-    pub programs: Vec<Versions>,
+    pub programs: Vec<Program>,
     /// The steps, by milliseconds after the start of the load.
     pub steps: Vec<(u64, Step)>,
 }
@@ -29,24 +49,12 @@ pub struct Upgrade {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// Restarts the node with this program.
-    Replace(usize, Versions),
+    Replace(usize, Program),
     /// Asks the node to raise the cluster version.
     Raise(usize),
 }
 
 impl Upgrade {
-    /// The same upgrade from the program before this one, for what the older one does not have.
-    pub(crate) fn since_last(mut self) -> Self {
-        let programs = self.steps.iter_mut().filter_map(|(_, step)| match step {
-            Step::Replace(_, program) => Some(program),
-            Step::Raise(_) => None,
-        });
-        for program in programs.chain(&mut self.programs).filter(|program| **program == OLD) {
-            *program = LAST;
-        }
-        self
-    }
-
     /// Draws the upgrade of a seed, if it has one. This uses its own generator, so that the seed's other faults stay the
     /// same.
     pub(crate) fn of(seed: u64, nodes: usize, load_ms: u64) -> Option<Self> {
@@ -54,16 +62,16 @@ impl Upgrade {
         if !rng.chance(UPGRADED_SEEDS) {
             return None;
         }
-        let program = |is_old: bool| if is_old { OLD } else { Versions::KNOWN };
-        let programs: Vec<Versions> = (0..nodes).map(|_| program(rng.chance(80))).collect();
+        let program = |is_old: bool| if is_old { Program::Released } else { Program::Current };
+        let programs: Vec<Program> = (0..nodes).map(|_| program(rng.chance(80))).collect();
         let mut steps = Vec::new();
         for node in 1..=nodes {
             let mut at_ms = rng.below(load_ms / 2 + 1);
-            steps.push((at_ms, Step::Replace(node, Versions::KNOWN)));
+            steps.push((at_ms, Step::Replace(node, Program::Current)));
             if rng.chance(25) {
-                for versions in [OLD, Versions::KNOWN] {
+                for program in [Program::Released, Program::Current] {
                     at_ms += rng.between(200, 2_000);
-                    steps.push((at_ms, Step::Replace(node, versions)));
+                    steps.push((at_ms, Step::Replace(node, program)));
                 }
             }
         }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use weir_cluster::Versions;
 use weir_jepsen::history::{self, Stage};
 
 use super::{Process, STEP_MS, World};
@@ -10,6 +9,7 @@ use crate::fault::Fault;
 use crate::invariant::Violation;
 use crate::node::Order;
 use crate::tier::Tier;
+use crate::upgrade::Program;
 use crate::{trace, window};
 
 /// How to undo a fault.
@@ -201,7 +201,7 @@ impl World {
             self.undo(id, &end, &fault);
         }
         for at in 0..self.machines.len() {
-            self.replace(at, Versions::KNOWN);
+            self.replace(at, Program::Current);
             let machine = &self.machines[at];
             machine.disk.set_fuse(None);
             machine.clock.set_skew(0);

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use turmoil::Sim;
-use weir_cluster::Versions;
 use weir_jepsen::history::{Mark, StateHash};
 
 use self::disaster::Site;
@@ -41,6 +40,7 @@ use crate::script::{Phase, Script};
 use crate::split::Splits;
 use crate::tier::Tier;
 use crate::trace;
+use crate::upgrade::Program;
 
 /// Length of a simulated step, in milliseconds.
 const STEP_MS: u64 = 1;
@@ -452,7 +452,7 @@ impl World {
     fn is_allowed(&self, at: usize, reason: &str) -> bool {
         let counters = self.machines[at].disk.counters();
         // The node got the old program back while the cluster version rose.
-        let is_too_old = self.machines[at].program.get() != Versions::KNOWN && reason.contains("a newer Weir");
+        let is_too_old = self.machines[at].program.get().may_be_too_old() && reason.contains("a newer Weir");
         let is_expected = reason == "asked to" || self.alarms.is_removal(reason);
         // A damaged node rejoins with new files. Without space for them it says so, and tries again at its next start.
         let lacks_space = reason.contains("no storage space") || reason.contains("no space for the first segment");
@@ -612,7 +612,7 @@ pub(crate) fn machine(
         program: Cell::new(
             plan.upgrade
                 .as_ref()
-                .map_or(Versions::KNOWN, |upgrade| upgrade.programs[at]),
+                .map_or(Program::Current, |upgrade| upgrade.programs[at]),
         ),
         order: RefCell::new(None),
         ordered: Notify::new(),

@@ -8,7 +8,7 @@ use super::{HEAL_LIMIT_MS, World};
 use crate::invariant::Violation;
 use crate::node::Order;
 use crate::trace;
-use crate::upgrade::Step;
+use crate::upgrade::{Program, Step};
 
 impl World {
     /// Executes the steps of the rolling upgrade that are due.
@@ -26,10 +26,9 @@ impl World {
             match step {
                 Step::Raise(node) => self.machines[node - 1].ask(Order::Raise),
                 // An operator never downgrades a node once the cluster no longer supports the old program.
-                Step::Replace(_, program)
-                    if program != Versions::KNOWN && self.versions().contains(&Versions::KNOWN.newest) => {}
+                Step::Replace(_, program) if self.versions().last() > Some(&program.versions().newest) => {}
                 Step::Replace(node, program) => {
-                    if program != Versions::KNOWN {
+                    if program.may_be_too_old() {
                         // The version may rise before the old program has started, which is then refused.
                         self.alarms.expect_errors();
                     }
@@ -39,7 +38,7 @@ impl World {
         }
     }
 
-    pub(super) fn replace(&self, at: usize, program: Versions) {
+    pub(super) fn replace(&self, at: usize, program: Program) {
         let machine = &self.machines[at];
         if machine.program.replace(program) != program {
             machine.stop.notify_waiters();
