@@ -11,7 +11,7 @@ from page import blocks
 from release import Release, check_out
 from shell import eventually, expect, get, kubectl, refused, run
 
-OLD_COMMIT = "58404bc2"
+OLD_COMMIT = "6d426900"
 
 
 def install(release: Release) -> None:

@@ -57,6 +57,7 @@ REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
     # The requests from here on have no effect.
     ("PUT", "", TEXT, b""),
     ("PUT", "a//b", TEXT, b""),
+    ("HEAD", "missing", {}, b""),
     ("PUT", "n" * 1025, TEXT, b""),
     ("GET", "text?" + "q" * 8200, {}, b""),
     ("PATCH", "text", TEXT, b"x"),

@@ -16,6 +16,8 @@ from weir_kit.bucket import Bucket, serving
 
 import tokens
 import version6
+import version10
+from volumes import mounted
 
 DATA = Path(__file__).parent / "data"
 
@@ -27,6 +29,8 @@ WEBHOOKS = range(31_404, 31_428)
 # The same as `PORTS`, for clusters that need not wait until all earlier ones were read.
 VERSION_8_PORTS = range(31_430, 31_434)
 VERSION_9_PORTS = range(31_434, 31_438)
+VERSION_10_PORTS = range(31_438, 31_442)
+VERSION_10_WEBHOOKS = range(31_442, 31_445)
 NODES = 3
 # Of a cluster, before any split.
 GROUPS = 2
@@ -119,6 +123,16 @@ class Recording:
         """Whether it also has start timeouts, and the rest of version9.py."""
         return self.version >= 9
 
+    @property
+    def has_pulled_copy(self) -> bool:
+        """Whether its lagging node fetched copies, instead of getting snapshots from the leaders."""
+        return self.version >= 10 and self.nodes > 1
+
+    @property
+    def has_long_journal(self) -> bool:
+        """Whether its journal has summaries, and a volume of its own."""
+        return self.version >= 10 and self.storage == "file"
+
 
 RECORDINGS = {
     "redb-ended": Recording("redb", 1, False),
@@ -157,6 +171,10 @@ RECORDINGS = {
     "9/file-killed": Recording("file", 1, True, 9, WEBHOOKS[22]),
     "9/points": Recording("redb", 1, False, 9, WEBHOOKS[23], is_backup=True),
     "9/cluster": Recording("redb", NODES, True, 9, VERSION_9_PORTS[0]),
+    "10/redb-killed": Recording("redb", 1, True, 10, VERSION_10_WEBHOOKS[0]),
+    "10/file-killed": Recording("file", 1, True, 10, VERSION_10_WEBHOOKS[1]),
+    "10/points": Recording("redb", 1, False, 10, VERSION_10_WEBHOOKS[2], is_backup=True),
+    "10/cluster": Recording("redb", NODES, True, 10, VERSION_10_PORTS[0]),
 }
 
 
@@ -168,6 +186,11 @@ def held(port: int | None) -> AbstractContextManager[socket.socket | None]:
 def bucket_of(recording: Recording, home: Path) -> AbstractContextManager[Bucket | None]:
     """Serves a recording's bucket, if it has one."""
     return serving(home / "bucket") if recording.has_tier else nullcontext()
+
+
+def volume_of(recording: Recording, home: Path) -> AbstractContextManager[None]:
+    """Mounts an empty volume for a recording's journal, if it has one."""
+    return mounted(home / version10.JOURNAL, version10.VOLUME_BYTES) if recording.has_long_journal else nullcontext()
 
 
 def servers(recording: Recording, weir: Path, home: Path, more: Sequence[str] = ()) -> list[Node]:

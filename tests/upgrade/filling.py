@@ -22,6 +22,7 @@ import version6
 import version7
 import version8
 import version9
+import version10
 from directories import GROUPS, Recording, servers, unpack
 from exchanges import address
 from nodes import send, split, upgrade
@@ -167,13 +168,16 @@ def fill_one(recording: Recording, weir: Path, home: Path, bucket: Bucket | None
     """One node: both chapters, and its end."""
     if recording.older is not None:
         unpack(recording.older, home)
-    node = in_the_past(servers(recording, weir, home))[0]
+    flags = version10.LONG_LOG if recording.has_long_journal else ()
+    node = in_the_past(servers(recording, weir, home, flags))[0]
     if bucket:
         tier.connect([node], bucket, tier.AT_ONCE)
     with running([node]):
         begin(recording, node)
         write([node], first_chapter(recording))
         settle_first_chapter(recording, [node], bucket)
+        if recording.has_long_journal:
+            write([node], version10.ballast(home))
         time.sleep(UPKEEP_S)
         if recording.has_points:
             points.add(node, home / "backup")
@@ -197,6 +201,8 @@ def fill_one(recording: Recording, weir: Path, home: Path, bucket: Bucket | None
             node.kill()
         else:
             node.stop()
+    if recording.has_long_journal:
+        version10.require_files(home)
     if recording.is_backup:
         shutil.rmtree(home / "node-1")
         if bucket:
@@ -205,8 +211,8 @@ def fill_one(recording: Recording, weir: Path, home: Path, bucket: Bucket | None
 
 
 def fill_three(recording: Recording, weir: Path, home: Path, bucket: Bucket | None) -> Clients:
-    """Three nodes, of which the last misses the first chapter and gets a snapshot. The first ends gracefully before the last
-    writes, the others are killed after them."""
+    """Three nodes, of which the last misses the first chapter and gets a snapshot or a copy. The first ends gracefully before
+    the last writes, the others are killed after them."""
     nodes = in_the_past(servers(recording, weir, home, SHORT_LOG))
     if bucket:
         tier.connect(nodes, bucket, tier.AT_ONCE)
@@ -227,8 +233,9 @@ def fill_three(recording: Recording, weir: Path, home: Path, bucket: Bucket | No
         last.start()
         last.wait_until_serving()
         settle(nodes)
-        if "install_full_snapshot" not in last.log.read_text():
-            raise Failure("the last node got no snapshot")
+        sign = "copying a replica" if recording.has_pulled_copy else "install_full_snapshot"
+        if sign not in last.log.read_text():
+            raise Failure("the last node got no snapshot or copy")
         if recording.is_recovered:
             recover(nodes)
         # After the recovery, which ends cordons. The erasure puts this into the meta group's snapshot.

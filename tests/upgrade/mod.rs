@@ -2,6 +2,7 @@
 //!
 //! The Python programs beside this file do the work. README.md describes the recordings.
 
+use weir_test_kit::disk::Disk;
 use weir_test_kit::packages;
 use weir_test_kit::paths::{binary, tests_dir};
 use weir_test_kit::process::command;
@@ -20,6 +21,11 @@ fn check(program: &str, arguments: &[&str]) {
         .args(arguments)
         .arg("--weir")
         .arg(binary()));
+}
+
+/// Whether the programs may mount file systems. If not, this announces that the running test is skipped.
+fn may_mount() -> bool {
+    Disk::mount_or_skip(16 << 20).is_some()
 }
 
 #[test]
@@ -190,6 +196,28 @@ fn version_9_cluster_opens_intact() {
 #[test]
 fn version_9_points_are_restored_intact() {
     check("recordings.py", &["9/points"]);
+}
+
+#[test]
+fn version_10_store_opens_intact() {
+    check("recordings.py", &["10/redb-killed"]);
+}
+
+#[test]
+fn version_10_files_open_intact_from_a_long_journal_on_its_own_volume() {
+    if may_mount() {
+        check("recordings.py", &["10/file-killed"]);
+    }
+}
+
+#[test]
+fn version_10_cluster_opens_intact_with_its_pulled_copies() {
+    check("recordings.py", &["10/cluster"]);
+}
+
+#[test]
+fn version_10_points_are_restored_intact() {
+    check("recordings.py", &["10/points"]);
 }
 
 #[test]

@@ -33,7 +33,8 @@ import version6
 import version7
 import version8
 import version9
-from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, servers, unpack
+import version10
+from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, servers, unpack, volume_of
 from exchanges import IDENTITY, LIST, Probe, Recorded, compare, covers, lasting, record
 from filling import Clients, fill_one, fill_three
 from nodes import compare_replicas, has_upgrade, scrub, split, upgrade
@@ -97,7 +98,7 @@ class Comparer:
 
 def make(name: str, recording: Recording, weir: Path) -> None:
     """Fills a data directory, and asks the same program what it holds."""
-    with tempfile.TemporaryDirectory(prefix="weir-") as home, held(recording.port):
+    with tempfile.TemporaryDirectory(prefix="weir-") as home, held(recording.port), volume_of(recording, Path(home)):
         fill = fill_one if recording.nodes == 1 else fill_three
         with bucket_of(recording, Path(home)) as bucket:
             clients = fill(recording, weir, Path(home), bucket)
@@ -196,6 +197,7 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
     cluster version was raised and a group was split, and after the cold tier was repacked and recalled."""
     with tempfile.TemporaryDirectory(prefix="weir-") as directory, ExitStack() as stack:
         home = Path(directory)
+        stack.enter_context(volume_of(recording, home))
         unpack(name, home)
         bucket = stack.enter_context(bucket_of(recording, home))
         if recording.is_series or recording.has_survivors:
@@ -213,6 +215,8 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
                 examiner.take("status", version7.status(nodes[0]))
             if recording.has_cordon:
                 version8.check_cordon(nodes)
+            if recording.has_long_journal:
+                version10.check_volume(nodes[0])
             if recording.has_logins and port:
                 take = stack.enter_context(subscriptions.receiving(port))
                 examiner.take("webhook", take())

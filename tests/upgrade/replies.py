@@ -117,10 +117,12 @@ def in_both_languages(plans: Sequence[Plan], prefix: str = "") -> Mapping[str, S
 AI_SCRIPTS = {"python": "reply_backend.py", "typescript": "replies.mjs"}
 EVENT_SCRIPTS = {"python": "event_backend.py", "typescript": "events.mjs"}
 OF_ADAPTERS = Kind(AI_SCRIPTS, in_both_languages((MARK, *REPLIES)))
+OF_EVENTS = Kind(EVENT_SCRIPTS, in_both_languages(EVENT_REPLIES, "events/"))
 RECORDINGS: Mapping[str, Sequence[Kind]] = {
     "7/replies": [Kind(AI_SCRIPTS, {"typescript": REPLIES})],
     "8/replies": [OF_ADAPTERS],
-    "9/replies": [OF_ADAPTERS, Kind(EVENT_SCRIPTS, in_both_languages(EVENT_REPLIES, "events/"))],
+    "9/replies": [OF_ADAPTERS, OF_EVENTS],
+    "10/replies": [OF_ADAPTERS, OF_EVENTS],
 }
 
 

@@ -186,7 +186,7 @@ def programs(options: argparse.Namespace) -> Sequence[Path]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("commit", nargs="?", default="58404bc2", help="what to upgrade from (default: %(default)s)")
+    parser.add_argument("commit", nargs="?", default="6d426900", help="what to upgrade from (default: %(default)s)")
     parser.add_argument("--old", type=Path, metavar="PROGRAM", help="instead of building the commit's program")
     parser.add_argument("--new", type=Path, metavar="PROGRAM", help="instead of building this work tree")
     parser.add_argument("--groups", type=int, default=4, help="how many groups the cluster has (default: %(default)s)")
