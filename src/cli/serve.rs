@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt as _;
 
 use clap::Args;
 use weir_server::config::{Config, ConfigArgs, Mode};
-use weir_server::run::{self, RunError, Stop};
+use weir_server::run::{self, RunError};
 use weir_server::signals::Parent;
 
 use crate::client::print_stderr;
@@ -32,7 +32,7 @@ impl ServeArgs {
         } else {
             Parent::Any
         };
-        run::serve_until_stop(config, Mode::Serve, parent, |bound| {
+        run::serve(config, Mode::Serve, parent, |bound| {
             // The node serves even if stdout is closed.
             let _ = run::announce(&mut io::stdout().lock(), config, bound);
         })
@@ -43,12 +43,12 @@ impl ServeArgs {
 
 /// Replaces this process by a new one with the same arguments, if the server has stopped for that. The process keeps its id, so
 /// whatever has started it notices nothing. Otherwise, and if that fails, returns the error.
-pub(crate) fn restart_if_wanted(stop: Stop) -> RunError {
-    if matches!(stop, Stop::Restart)
+pub(crate) fn restart_if_wanted(error: RunError) -> RunError {
+    if matches!(error, RunError::Restart)
         && let Ok(mut command) = own_program::same_command()
     {
         let cause = command.exec();
         print_stderr(format_args!("weir: the process cannot restart itself: {cause}"));
     }
-    stop.into_error()
+    error
 }

@@ -51,4 +51,3 @@ pub mod text;
 mod traces;
 
 pub use logins::LoginsError;
-pub use weir_tls::is_this_machine;

@@ -91,6 +91,9 @@ pub enum RunError {
     /// No cluster accepts this node.
     #[error("this node cannot join a cluster: {0}")]
     Cluster(String),
+    /// The server has stopped to be started again in a new process, with the same arguments.
+    #[error("this node's identity has changed: start the node again")]
+    Restart,
     /// The storage was refused or could not be read.
     #[error("the storage could not be opened: {0}")]
     Open(String),
@@ -118,14 +121,7 @@ fn listen_advice(cause: &io::Error) -> String {
     }
 }
 
-const RESTART: &str = "this node's identity has changed: start the node again";
-
 impl RunError {
-    /// Whether the server has only stopped to be started again in a new process, with the same arguments.
-    pub fn wants_restart(&self) -> bool {
-        matches!(self, Self::Cluster(cause) if cause == RESTART)
-    }
-
     /// The code to exit with.
     pub fn exit(&self) -> Exit {
         match self {
@@ -135,7 +131,7 @@ impl RunError {
             Self::Unreachable(_) | Self::MissingFile(..) | Self::Tls(_) | Self::Logins(_) | Self::Bucket(_) => {
                 Exit::Usage
             }
-            Self::Cluster(_) => Exit::Cluster,
+            Self::Cluster(_) | Self::Restart => Exit::Cluster,
             Self::Open(_) => Exit::Open,
             Self::Storage(_) => Exit::Storage,
             Self::Close(_) | Self::TooSlow(_) => Exit::Shutdown,
@@ -156,48 +152,9 @@ impl From<OpenError> for RunError {
     }
 }
 
-/// Why a server has stopped unasked. [`RunError`] is released, and cannot get a variant for a restart.
-#[doc(hidden)]
-#[derive(Debug)]
-pub enum Stop {
-    /// It is to be started again in a new process, with the same arguments.
-    Restart,
-    /// It has failed.
-    Failed(RunError),
-}
-
-impl Stop {
-    /// The error of a process that does not start the server again.
-    #[must_use]
-    pub fn into_error(self) -> RunError {
-        match self {
-            Self::Restart => RunError::Cluster(RESTART.to_owned()),
-            Self::Failed(error) => error,
-        }
-    }
-}
-
-impl<E: Into<RunError>> From<E> for Stop {
-    fn from(error: E) -> Self {
-        Self::Failed(error.into())
-    }
-}
-
 /// Runs a server until it is asked to end or the storage fails. Calls `started` once, when this node belongs to a cluster,
 /// has recovered and responds to requests.
 pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl FnOnce(&Bound)) -> Result<(), RunError> {
-    let ended = serve_until_stop(config, mode, parent, started).await;
-    ended.map_err(Stop::into_error)
-}
-
-/// As [`serve`], for a caller that can restart the process.
-#[doc(hidden)]
-pub async fn serve_until_stop(
-    config: &Config,
-    mode: Mode,
-    parent: Parent,
-    started: impl FnOnce(&Bound),
-) -> Result<(), Stop> {
     let (started_sender, started_receiver) = oneshot::channel();
     let mut running = start(config, mode, parent, started_sender);
     tokio::select! {
@@ -214,11 +171,11 @@ fn start(
     mode: Mode,
     parent: Parent,
     started: oneshot::Sender<Bound>,
-) -> LocalBoxFuture<'_, Result<(), Stop>> {
+) -> LocalBoxFuture<'_, Result<(), RunError>> {
     Box::pin(run(config, mode, parent, started))
 }
 
-async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Sender<Bound>) -> Result<(), Stop> {
+async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Sender<Bound>) -> Result<(), RunError> {
     telemetry::start_logs(config);
     #[cfg(any(test, feature = "mutants"))]
     tracing::warn!(active = ?weir_mutant::chosen(), "this build has planted bugs");
@@ -251,7 +208,7 @@ async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Send
             signals.end_at_once_on_the_next();
             let closed = timeout(CLOSE_TIMEOUT, node.close()).await;
             let closed = closed.map_err(|_| RunError::TooSlow(CLOSE_TIMEOUT))?;
-            return closed.map_err(|cause| RunError::Close(cause.to_string()).into());
+            return closed.map_err(|cause| RunError::Close(cause.to_string()));
         }
     }
     let clients = process.serve_clients(&node, ports.client, &ports.bound, client_url)?;
@@ -504,13 +461,13 @@ impl<'a> Process<'a> {
     }
 
     /// Serves until a signal arrives, then shuts down gracefully.
-    async fn run(&self, node: Node, mut clients: Clients, mut signals: Signals) -> Result<(), Stop> {
+    async fn run(&self, node: Node, mut clients: Clients, mut signals: Signals) -> Result<(), RunError> {
         let signal = tokio::select! {
             (signal, _) = signals.next() => signal,
             cause = node.failed() => return Err(stop_for(&node, cause).await),
             ended = &mut clients.server => {
                 server_result(ended)?;
-                return Err(RunError::Serve("it stopped unexpectedly".to_owned()).into());
+                return Err(RunError::Serve("it stopped unexpectedly".to_owned()));
             }
         };
         tracing::info!(signal, "draining");
@@ -642,13 +599,13 @@ pub fn announce(out: &mut impl Write, config: &Config, bound: &Bound) -> io::Res
 }
 
 /// Why the process stops after [`Node::failed`]. A node that only has to restart is closed first.
-async fn stop_for(node: &Node, cause: String) -> Stop {
+async fn stop_for(node: &Node, cause: String) -> RunError {
     if !node.wants_restart() {
-        return storage_failed(cause).into();
+        return storage_failed(cause);
     }
     // Everything that was acknowledged is durable anyway.
     let _ = timeout(CLOSE_TIMEOUT, node.close()).await;
-    Stop::Restart
+    RunError::Restart
 }
 
 /// The process must stop, as its responses might differ from what is stored.

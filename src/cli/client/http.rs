@@ -10,9 +10,9 @@ use serde_json::Value;
 use weir_auth::secret::{Redacted, Secret};
 use weir_protocol::import::IMPORT_ROOT;
 use weir_protocol::{Offset, StreamName, headers};
-use weir_server::is_this_machine;
 use weir_server::text::{self, Place};
 use weir_subscription::Root;
+use weir_tls::is_this_machine;
 
 use crate::client::error::ClientError;
 use crate::client::problem::{self, RequestInfo};

@@ -12,7 +12,7 @@ use super::gitignore::Gitignore;
 /// Serves until a signal comes or the storage fails.
 pub(crate) async fn run(config: &Config) -> Result<(), RunError> {
     let gitignore = Gitignore::plan(&config.data_dir);
-    run::serve_until_stop(config, Mode::Dev, Parent::Any, |bound| {
+    run::serve(config, Mode::Dev, Parent::Any, |bound| {
         gitignore.write();
         // The node serves even if stdout is closed.
         let _ = announce(&mut io::stdout().lock(), config, bound);

@@ -70,7 +70,6 @@ impl Config {
 
     /// The memory limit that the allocator should allow for. With the storage `memory`, streams take half of the budget, and no
     /// disk bounds how fast memory is freed.
-    #[doc(hidden)]
     #[must_use]
     pub fn allocator_limit(&self) -> Option<u64> {
         match (self.storage, self.memory_bytes) {
