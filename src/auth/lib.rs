@@ -37,5 +37,5 @@ pub use error::{LoginError, MAX_EXPIRY, check_expiry};
 pub use grant::{Grant, Grants, Range};
 pub use limits::{LimitReached, Limiter, Limits, LiveRead, Use};
 pub use own_limits::OwnLimits;
-pub use policy::{Credentials, InvalidCredentials, Login, Policy, Principal};
+pub use policy::{Credentials, Login, Policy, Principal};
 pub use right::{Right, Rights};

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use thiserror::Error;
-
 use crate::error::{LoginError, check_expiry};
 use crate::grant::{Grants, is_stream_name};
 use crate::jwt::Rules;
@@ -74,20 +72,7 @@ pub struct Login {
     hint: Option<String>,
 }
 
-/// The credentials are unknown, malformed, revoked or expired. [`LoginError`] says which.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("the credentials are invalid or no longer valid")]
-pub struct InvalidCredentials;
-
 impl Policy {
-    /// As [`Policy::authenticate`], without the reason.
-    ///
-    /// # Errors
-    /// For any credentials that are not valid.
-    pub fn login(&self, credentials: Credentials<'_>, now: u64) -> Result<Login, InvalidCredentials> {
-        self.authenticate(credentials, now).map_err(|_| InvalidCredentials)
-    }
-
     /// Checks credentials at `now`, in seconds since 1970.
     ///
     /// # Errors
@@ -276,21 +261,21 @@ mod tests {
     fn login_accepts_only_valid_credentials() {
         let text = token::create("web").unwrap();
         let policy = policy(&text, "append:a", Some(100));
-        let login = policy.login(bearer(&text), 99).unwrap();
+        let login = policy.authenticate(bearer(&text), 99).unwrap();
         assert!(login.grants.allow(Right::Append, "a") && !login.grants.allow(Right::Read, "public"));
-        assert_eq!(policy.login(bearer(&text), 100), Err(InvalidCredentials));
-        let operator = policy.login(bearer("the operator's token"), 99).unwrap();
+        assert_eq!(policy.authenticate(bearer(&text), 100), Err(LoginError::Expired(0)));
+        let operator = policy.authenticate(bearer("the operator's token"), 99).unwrap();
         assert!(operator.grants.allow_administration() && operator.is_known());
         let open = Policy {
             ignores_credentials: true,
             ..policy.clone()
         };
-        assert!(!open.login(bearer("of a proxy"), 99).unwrap().is_known());
-        let anonymous = policy.login(Credentials::default(), 99).unwrap();
+        assert!(!open.authenticate(bearer("of a proxy"), 99).unwrap().is_known());
+        let anonymous = policy.authenticate(Credentials::default(), 99).unwrap();
         assert!(anonymous.grants.allow(Right::Read, "public/x") && !anonymous.is_known());
         let other = token::create("web").unwrap();
         for text in ["", "x", "weir_web_", &other, &text[..text.len() - 1], "a.b.c"] {
-            assert_eq!(policy.login(bearer(text), 99), Err(InvalidCredentials), "{text}");
+            assert!(policy.authenticate(bearer(text), 99).is_err(), "{text}");
         }
     }
 
@@ -304,11 +289,11 @@ mod tests {
                 bearer: None,
                 link: Some((&signed, stream)),
             };
-            policy.login(credentials, now)
+            policy.authenticate(credentials, now)
         };
         let login = open(&policy, "chat/room", 99).unwrap();
         assert!(login.grants.allow(Right::Read, "chat/room") && !login.grants.allow(Right::Append, "chat/room"));
-        let own = policy.login(bearer(&text), 99).unwrap();
+        let own = policy.authenticate(bearer(&text), 99).unwrap();
         assert_eq!(own.client("192.0.2.1"), own.client("192.0.2.2"));
         assert_eq!(login.client("192.0.2.1"), login.client("192.0.2.1"));
         for other in [login.client("192.0.2.2"), own.client("192.0.2.1")] {
@@ -332,7 +317,7 @@ mod tests {
                 bearer: None,
                 link: Some((&signed, name)),
             };
-            assert_eq!(policy.login(credentials, 100).is_ok(), name == "chat", "{name}");
+            assert_eq!(policy.authenticate(credentials, 100).is_ok(), name == "chat", "{name}");
         }
     }
 
@@ -389,8 +374,8 @@ mod tests {
     fn login_ends_when_token_or_grants_change() {
         let text = token::create("web").unwrap();
         let before = policy(&text, "read:a", None);
-        let login = before.login(bearer(&text), 1).unwrap();
-        let anonymous = before.login(Credentials::default(), 1).unwrap();
+        let login = before.authenticate(bearer(&text), 1).unwrap();
+        let anonymous = before.authenticate(Credentials::default(), 1).unwrap();
         assert!(before.still_holds(&login, u64::MAX) && before.still_holds(&anonymous, 1));
         for (after, holds) in [
             (policy(&text, "read:a", Some(9)), true),

@@ -77,7 +77,7 @@ impl Settings {
             authorities: std::env::var_os("AWS_CA_BUNDLE")
                 .filter(|path| !path.is_empty())
                 .map(PathBuf::from),
-            identity: None,
+            ..ClientFiles::default()
         };
         let builder = weir_tls::http_client(self.endpoint.as_ref(), &files, &["http/1.1"]).map_err(|error| {
             BucketError::Invalid(format!("the CA certificates for the bucket cannot be used: {error}"))

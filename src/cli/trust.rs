@@ -75,7 +75,12 @@ impl TrustArgs {
         };
         let authorities = file(&self.ca);
         // On a server's machine, commands use addresses such as localhost, which a public certificate cannot have.
-        let local_cert = Config::of_local_server().and_then(|config| config.tls_cert);
-        ClientFiles { authorities, identity }.config_pinning(protocols, local_cert.as_deref())
+        let pinned = Config::of_local_server().and_then(|config| config.tls_cert);
+        let files = ClientFiles {
+            authorities,
+            identity,
+            pinned,
+        };
+        files.config(protocols)
     }
 }

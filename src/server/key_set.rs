@@ -61,7 +61,7 @@ impl KeySet {
             .map_err(|_| "it is not a URL".to_owned())?;
         let files = ClientFiles {
             authorities: self.authorities.clone(),
-            identity: None,
+            ..ClientFiles::default()
         };
         let client = client(&url, &files, TIMEOUT)?;
         let response = client.get(url).send().await;

@@ -5,15 +5,19 @@ use std::iter::successors;
 use std::net::IpAddr;
 
 use reqwest::{Client, ClientBuilder, Url};
-use rustls::ClientConfig;
 
 use crate::error::TlsError;
 use crate::trust::ClientFiles;
 use crate::trust_nobody;
 
-/// Returns a client builder with Weir's user agent and the given TLS configuration. The caller must limit how long a
-/// request takes.
-pub fn http_client_with(tls: ClientConfig) -> ClientBuilder {
+/// Returns a client builder for the server at `url`, which is `None` if a library chooses it. A server on this machine
+/// is reached without a proxy. The caller must limit how long a request takes.
+pub fn http_client(url: Option<&Url>, files: &ClientFiles, protocols: &[&str]) -> Result<ClientBuilder, TlsError> {
+    let tls = match files.config(protocols) {
+        // A plain address needs no CA, unless it redirects to an encrypted one.
+        Err(TlsError::NoSystemRoots) if url.is_some_and(|url| url.scheme() != "https") => trust_nobody(),
+        tls => tls?,
+    };
     let builder = Client::builder()
         // Firewalls in front of some providers refuse requests without it.
         .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
@@ -21,18 +25,6 @@ pub fn http_client_with(tls: ClientConfig) -> ClientBuilder {
     // reqwest's default ends a request that a busy server has not read for 30 s, whatever time the caller grants it.
     #[cfg(target_os = "linux")]
     let builder = builder.tcp_user_timeout(None);
-    builder
-}
-
-/// Returns a client builder for the server at `url`, which is `None` if a library chooses it. A server on this machine
-/// is reached without a proxy.
-pub fn http_client(url: Option<&Url>, files: &ClientFiles, protocols: &[&str]) -> Result<ClientBuilder, TlsError> {
-    let tls = match files.config(protocols) {
-        // A plain address needs no CA, unless it redirects to an encrypted one.
-        Err(TlsError::NoSystemRoots) if url.is_some_and(|url| url.scheme() != "https") => trust_nobody(),
-        tls => tls?,
-    };
-    let builder = http_client_with(tls);
     let is_local = url.is_some_and(is_this_machine);
     Ok(if is_local { builder.no_proxy() } else { builder })
 }

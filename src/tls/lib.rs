@@ -48,7 +48,7 @@ use rustls::{ClientConfig, RootCertStore};
 pub use authorities::read_authorities;
 pub use clients::{ClientsTls, ServerFiles};
 pub use error::{TlsError, explain};
-pub use http_client::{describe_http_error, http_client, http_client_with, is_this_machine};
+pub use http_client::{describe_http_error, http_client, is_this_machine};
 pub use members::{MemberFiles, MembersTls, begins_tls};
 pub use pem::{Purpose, purpose};
 pub use text::decode_text;

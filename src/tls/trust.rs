@@ -21,6 +21,9 @@ pub struct ClientFiles {
     pub authorities: Option<PathBuf>,
     /// The client's certificate and key, for servers that require one.
     pub identity: Option<(PathBuf, PathBuf)>,
+    /// A server with the first certificate of this file is trusted too, whatever its names and its issuer. The file is ignored
+    /// if it cannot be read: it may belong to another user.
+    pub pinned: Option<PathBuf>,
 }
 
 impl ClientFiles {
@@ -29,13 +32,10 @@ impl ClientFiles {
     /// # Errors
     /// If the files cannot be used, or the system has no CAs.
     pub fn config(&self, protocols: &[&str]) -> Result<ClientConfig, TlsError> {
-        self.config_pinning(protocols, None)
-    }
-
-    /// As [`ClientFiles::config`], and also trusts a server with the first certificate of the file `pinned`, whatever its
-    /// names and its issuer. The file is ignored if it cannot be read: it may belong to another user.
-    pub fn config_pinning(&self, protocols: &[&str], pinned: Option<&Path>) -> Result<ClientConfig, TlsError> {
-        let chain = pinned.and_then(|path| Certificate::parse_all(path, &read(path).ok()?).ok());
+        let chain = self
+            .pinned
+            .as_deref()
+            .and_then(|path| Certificate::parse_all(path, &read(path).ok()?).ok());
         let pinned = chain.and_then(|chain| chain.into_iter().next());
         let (roots, listed) = match &self.authorities {
             Some(path) => {

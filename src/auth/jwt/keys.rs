@@ -51,9 +51,6 @@ pub enum KeyError {
     /// Not a JWKS.
     #[error("not a JWKS: {0}")]
     NotAKeySet(String),
-    /// No key can verify signatures.
-    #[error("the JWKS has no public key that can verify a JWT's signature")]
-    NoKey,
     /// Everybody could sign tokens with this secret.
     #[error("a public key, a certificate or a URL is not a secret; give public keys as a JWKS in auth_jwks")]
     Public,
@@ -77,19 +74,6 @@ impl Keys {
             hash: SecretHash::of_bytes(secret),
             key: DecodingKey::from_secret(secret).map_err(|_| KeyError::ShortSecret)?,
         }]))
-    }
-
-    /// The usable keys of [`KeySet::parse`].
-    ///
-    /// # Errors
-    /// When the text is not a JWKS, or has no such key.
-    pub fn from_key_set(text: &[u8]) -> Result<Self, KeyError> {
-        let keys = KeySet::parse(text)?.keys;
-        if keys.is_empty() {
-            Err(KeyError::NoKey)
-        } else {
-            Ok(keys)
-        }
     }
 
     /// Both sets of keys.

@@ -101,7 +101,7 @@ fn key_set_selects_key_by_id() {
         {"kty": "oct", "k": BASE64.encode(SECRET)},
     ]});
     let rules = Rules {
-        keys: Keys::from_key_set(set.to_string().as_bytes()).unwrap(),
+        keys: KeySet::parse(set.to_string().as_bytes()).unwrap().keys,
         ..Rules::default()
     };
     let claims = json!({"exp": 1000});
@@ -130,8 +130,8 @@ fn key_set_selects_key_by_id() {
             .is_err()
     );
     assert!(rules.accept(&by_secret(SECRET, &claims), 900).is_err());
-    assert!(matches!(Keys::from_key_set(b"{}"), Err(KeyError::NotAKeySet(_))));
-    assert!(matches!(Keys::from_key_set(br#"{"keys":[]}"#), Err(KeyError::NoKey)));
+    assert!(matches!(KeySet::parse(b"{}"), Err(KeyError::NotAKeySet(_))));
+    assert!(KeySet::parse(br#"{"keys":[]}"#).unwrap().keys.is_empty());
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn login_ends_when_key_is_withdrawn() {
         bearer: Some(&text),
         link: None,
     };
-    let login = with(&old).login(credentials, 1).unwrap();
+    let login = with(&old).authenticate(credentials, 1).unwrap();
     assert!(with(&old).still_holds(&login, 99) && with(&new.clone().and(old)).still_holds(&login, 99));
     assert!(!with(&new).still_holds(&login, 99));
 }

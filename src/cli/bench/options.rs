@@ -23,7 +23,7 @@ pub(super) struct Options {
     #[command(flatten)]
     trust: TrustArgs,
     /// The kind of server
-    #[arg(long, help_heading = SERVER_HEADING, default_value = "weir", value_parser = Target::parser())]
+    #[arg(long, help_heading = SERVER_HEADING, default_value = "weir", value_enum)]
     pub(super) target: Target,
     /// How long to measure
     #[arg(help_heading = "Measurement")]

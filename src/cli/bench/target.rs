@@ -6,7 +6,6 @@
 use std::sync::LazyLock;
 
 use clap::ValueEnum;
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use weir_protocol::headers;
 
 use crate::client::TokenArgs;
@@ -30,13 +29,6 @@ impl Target {
             Self::DurableStreams => "durable-streams",
             Self::Ursula => "ursula",
         }
-    }
-
-    /// The parser of `--target`. It recognises the former target `etcd`, to point to its replacement.
-    pub(super) fn parser() -> impl TypedValueParser<Value = Self> {
-        let targets = Self::value_variants().iter().filter_map(Self::to_possible_value);
-        PossibleValuesParser::new(targets.chain([PossibleValue::new("etcd").hide(true)]))
-            .try_map(|name| Self::from_str(&name, false).map_err(|_| "puts to etcd are measured by tests/bench/run.py"))
     }
 
     /// The path of a run's stream.

@@ -116,6 +116,7 @@ fn exporter(url: Url) -> Result<SpanExporter, String> {
     let files = ClientFiles {
         authorities: file("CERTIFICATE"),
         identity: file("CLIENT_CERTIFICATE").zip(file("CLIENT_KEY")),
+        pinned: None,
     };
     if file("CLIENT_KEY").is_some_and(|key| is_given_for_path(&key)) {
         return Err("the OTLP client key must be a file's path, not its content".to_owned());

@@ -138,7 +138,7 @@ async fn refusal_does_not_wait_for_client_to_close() {
     let member = Authority::new().node(NAME, LATER);
     let stranger = ClientFiles {
         authorities: Some(files(&member).authorities),
-        identity: None,
+        ..ClientFiles::default()
     };
     let stranger = TlsConnector::from(Arc::new(stranger.config(&["h2"]).unwrap()));
     let (near, far) = duplex(1 << 16);
@@ -240,7 +240,7 @@ async fn visit(
 fn trusting(authorities: &Path) -> ClientFiles {
     ClientFiles {
         authorities: Some(authorities.to_owned()),
-        identity: None,
+        ..ClientFiles::default()
     }
 }
 

@@ -95,7 +95,11 @@ async fn server_is_trusted_by_listed_or_pinned_certificate() {
             (&other.authorities, Some(&*own.certificate), "localhost", is_valid),
             (&other.authorities, Some(&*other.certificate), "public.example", false),
         ] {
-            let client = trusting(authorities).config_pinning(&[], pinned).unwrap();
+            let files = ClientFiles {
+                pinned: pinned.map(Path::to_owned),
+                ..trusting(authorities)
+            };
+            let client = files.config(&[]).unwrap();
             assert_eq!(
                 visit(&server, &client, name).await.is_ok(),
                 is_trusted,

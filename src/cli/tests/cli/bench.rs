@@ -375,7 +375,7 @@ fn append_to_ursula_goes_to_leader() {
 
 #[test]
 fn invalid_options_and_server_errors_are_reported() {
-    let cases: [(&[&str], i32, &str); 10] = [
+    let cases: [(&[&str], i32, &str); 9] = [
         (
             &["append", "--duration", "18446744073709551615s 1000ms"],
             2,
@@ -410,11 +410,6 @@ fn invalid_options_and_server_errors_are_reported() {
             &["sse", "--count", "5"],
             2,
             "error: --count cannot be used with long-poll, sse or tokens; use --duration",
-        ),
-        (
-            &["append", "--target", "etcd"],
-            2,
-            "error: invalid value 'etcd' for '--target <TARGET>': puts to etcd are measured by tests/bench/run.py",
         ),
         // Nothing listens on port 9 of a machine that runs tests; a privileged port is never given out by chance.
         (
