@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
+use encoding_rs::UTF_8;
 use weir_auth::secret::Redacted;
 use weir_tls::{ClientFiles, describe_http_error};
 
@@ -50,7 +51,7 @@ impl KeySet {
             std::fs::read(self.location.expose())
                 .map_err(|error| format!("{} cannot be read: {error}", self.location))?
         };
-        Ok(weir_tls::decode_text(&bytes).map_or(bytes, String::into_bytes))
+        Ok(UTF_8.decode(&bytes).0.into_owned().into_bytes())
     }
 
     async fn fetch(&self) -> Result<Vec<u8>, String> {

@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::{fs, io};
 
+use encoding_rs::UTF_8;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::error::TlsError;
-use crate::text::decode_text;
 
 /// What a certificate is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,10 +55,10 @@ fn read_directory(path: &Path) -> io::Result<Vec<u8>> {
     texts.collect::<io::Result<String>>().map(String::into_bytes)
 }
 
-/// Undoes what editing and pasting do to PEM: another encoding, indentation, and files joined without a line break. The parser
-/// would skip such a section silently.
+/// Undoes what editing and pasting do to PEM: another encoding, indentation, and files joined with their byte order marks or
+/// without a line break. The parser would skip such a section silently.
 fn normalize(pem: &[u8]) -> String {
-    let text = decode_text(pem).unwrap_or_else(|| String::from_utf8_lossy(pem).into_owned());
+    let text = UTF_8.decode(pem).0.replace('\u{feff}', "");
     let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
     text.split(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect()
 }

@@ -1,11 +1,13 @@
 //! `weir subscription update`.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use clap::Args;
 use reqwest::Method;
 use serde_json::json;
 use weir_auth::secret::Redacted;
+use weir_server::text;
 use weir_subscription::Headers;
 
 use super::api::{self, Subscription};
@@ -36,8 +38,8 @@ pub(super) struct UpdateArgs {
 
 /// Reads headers from a file: on the command line, other users could see them.
 pub(super) fn headers_file(path: &str) -> Result<Headers, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+    let text = text::read(Path::new(path)).map_err(|error| error.to_string())?;
+    let lines = text.lines().map(str::trim).zip(1..);
     let mut headers = Headers::default();
     for (line, number) in lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')) {
         let (name, value) = line

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use config::{Environment, File, FileFormat, Map, Source as _, Value, ValueKind};
+use encoding_rs::UTF_8;
 use thiserror::Error;
 use weir_auth::secret::{HIDDEN, Redacted, is_given_for_path, looks_like_secret, redact};
 
@@ -141,19 +142,15 @@ pub(crate) fn apply_file(settings: &mut Settings, path: &Path) -> Result<(), Con
         cause,
     };
     let bytes = std::fs::read(path).map_err(unreadable)?;
-    let invalid = |what: &str| {
-        unreadable(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("it is {what}; save it as UTF-8"),
-        ))
+    let (text, _, false) = UTF_8.decode(&bytes) else {
+        let cause = "it is not UTF-8; save it as UTF-8";
+        return Err(unreadable(io::Error::new(io::ErrorKind::InvalidData, cause)));
     };
-    let mark = text::mark_bytes(&bytes).map_err(invalid)?;
-    let text = str::from_utf8(&bytes[mark..]).map_err(|_| invalid("not UTF-8"))?;
-    let values = File::from_str(text, FileFormat::Toml)
+    let values = File::from_str(&text, FileFormat::Toml)
         .collect()
         .map_err(|_| ConfigError::NotToml {
             path: path.to_owned(),
-            cause: syntax_error(text),
+            cause: syntax_error(&text),
         })?;
     for (name, value) in sorted(values) {
         let source = Source::File(path.to_owned());

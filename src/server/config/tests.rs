@@ -551,21 +551,19 @@ fn empty_value_means_default_and_empty_variable_is_ignored() {
 }
 
 #[test]
-fn non_utf8_file_error_names_encoding() {
+fn file_is_utf8_or_utf16_with_a_mark() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("weir.toml");
-    for (bytes, name) in [
-        (&b"\xff\xfes\0"[..], "UTF-16"),
-        (b"s\0t\0", "UTF-16"),
-        (b"zone = '\xeb'", "not UTF-8"),
-    ] {
+    let zone = |bytes: &[u8]| {
         std::fs::write(&path, bytes).unwrap();
-        let refused = apply_file(&mut defaults(), &path).expect_err(name).to_string();
-        assert!(
-            refused.ends_with(&format!("it is {name}; save it as UTF-8")),
-            "{refused}"
-        );
-    }
+        let mut settings = defaults();
+        apply_file(&mut settings, &path).map(|()| settings["zone"].text.clone())
+    };
+    let utf16 = Vec::from_iter("\u{feff}zone = 'a'\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+    assert_eq!(zone(&utf16).unwrap(), "a");
+    assert!(matches!(zone(&utf16[2..]), Err(ConfigError::NotToml { .. })));
+    let refused = zone(b"zone = '\xeb'").unwrap_err().to_string();
+    assert!(refused.ends_with("it is not UTF-8; save it as UTF-8"), "{refused}");
 }
 
 #[test]
