@@ -53,12 +53,8 @@ impl<'a, const N: usize> Table<'a, N> {
 
 /// Quotes the text, if necessary, so that a shell takes it as one argument.
 pub(crate) fn shell_quote(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_=.,:/".contains(&byte);
-    if !text.is_empty() && text.bytes().all(plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+    // It fails only for a NUL, which no argument can have.
+    shlex::try_quote(text).unwrap_or_default().into_owned()
 }
 
 #[cfg(test)]
@@ -82,8 +78,8 @@ mod tests {
     #[test]
     fn shell_quote_protects_patterns_and_empty_text() {
         assert_eq!(
-            ["a:1,b:2", "[::1]:4436", ""].map(shell_quote),
-            ["a:1,b:2", "'[::1]:4436'", "''"]
+            ["a:1", "{a,b}", "[::1]:4436", ""].map(shell_quote),
+            ["a:1", "'{a,b}'", "'[::1]:4436'", "''"]
         );
     }
 

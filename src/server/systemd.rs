@@ -35,6 +35,7 @@ pub(crate) async fn report_started_after_wait() {
     report_started();
 }
 
+/// The crate `sd-notify` can neither reach an abstract socket nor limit its wait.
 fn send(socket: &OsStr, message: &[u8]) -> io::Result<()> {
     let sender = UnixDatagram::unbound()?;
     sender.set_write_timeout(Some(Duration::from_secs(1)))?;

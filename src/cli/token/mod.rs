@@ -96,14 +96,9 @@ impl TokensArgs {
             return Err(invalid("a token's name has up to 64 letters, digits, '-' and '.'"));
         }
         let token = token::create(&args.name).map_err(|_| invalid("the system's random number generator failed"))?;
-        let hash: String = SecretHash::of(&token)
-            .as_bytes()
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
         let request = Create {
             name: args.name.clone(),
-            hash,
+            hash: hex::encode(SecretHash::of(&token).as_bytes()),
             grants: args.allow.iter().map(ToString::to_string).collect(),
             expires_at: args.expires_in.map(expiry_after),
             limits: args.limits.limits(),

@@ -513,7 +513,7 @@ fn create_refuses_token_with_empty_secret() {
         ("weir_web_secret", 200),
     ] {
         let digest = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
-        let hash: String = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(digest);
         let body = serde_json::json!({"name": "web", "hash": hash, "grants": ["all:/"]});
         let request = client().post(format!("{}/v1/tokens", server.admin_url));
         let request = request.bearer_auth(OPERATOR).header("content-type", "application/json");

@@ -216,14 +216,10 @@ fn collector(runtime: &Runtime) -> (String, Receiver<(String, Span)>) {
     (url, spans)
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// The spans from the caller's child down to `span`, once all have arrived.
 fn path_to<'a>(spans: &'a [(String, Span)], span: &'a (String, Span)) -> Option<Vec<&'a (String, Span)>> {
     let mut path = vec![span];
-    while hex(&path[0].1.parent_span_id) != PARENT {
+    while hex::encode(&path[0].1.parent_span_id) != PARENT {
         path.insert(
             0,
             spans
@@ -272,5 +268,8 @@ fn trace_follows_append_to_leader() {
             })
         });
     }
-    assert!(spans.iter().all(|(_, span)| hex(&span.trace_id) == TRACE), "{spans:?}");
+    assert!(
+        spans.iter().all(|(_, span)| hex::encode(&span.trace_id) == TRACE),
+        "{spans:?}"
+    );
 }
