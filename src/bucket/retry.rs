@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use backon::{BackoffBuilder as _, ExponentialBuilder};
-use tokio::time::{Instant, sleep};
+use backon::{ExponentialBuilder, Retryable as _};
+use tokio::time::Instant;
 
 use crate::client::TIMEOUT;
 use crate::error::{Failure, Kind};
@@ -57,30 +57,30 @@ impl Retry {
         &self,
         request: impl Fn() -> F,
     ) -> Result<T, Failure> {
-        let mut pauses = BACKOFF.build();
         let mut first_failure = None;
-        loop {
-            let failure = match attempt(request()).await {
-                Err(failure) if failure.kind.is_retryable() => failure,
-                result => {
-                    self.is_reachable.store(true, Ordering::Relaxed);
-                    return result;
-                }
-            };
-            let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
-            let is_reachable = self.is_reachable.load(Ordering::Relaxed);
-            let retry_timeout = if is_reachable {
-                RETRY_TIMEOUT
-            } else {
-                SHORT_RETRY_TIMEOUT
-            };
-            if failing_for >= retry_timeout {
+        let mut failing_for = || first_failure.get_or_insert_with(Instant::now).elapsed();
+        let retried = (|| attempt(request()))
+            .retry(BACKOFF)
+            .when(|failure| failure.kind.is_retryable() && failing_for() < self.timeout())
+            .notify(|_, _| RequestProgress::current().report());
+        match retried.await {
+            Err(failure) if failure.kind.is_retryable() => {
                 self.is_reachable.store(false, Ordering::Relaxed);
-                let text = format!("{} (retried for {} s)", failure.error, failing_for.as_secs());
-                return Err(Failure::new(Kind::Other, text));
+                let text = format!("{} (retried for {} s)", failure.error, failing_for().as_secs());
+                Err(Failure::new(Kind::Other, text))
             }
-            RequestProgress::current().report();
-            sleep(pauses.next().unwrap_or_default()).await;
+            result => {
+                self.is_reachable.store(true, Ordering::Relaxed);
+                result
+            }
+        }
+    }
+
+    fn timeout(&self) -> Duration {
+        if self.is_reachable.load(Ordering::Relaxed) {
+            RETRY_TIMEOUT
+        } else {
+            SHORT_RETRY_TIMEOUT
         }
     }
 }
@@ -99,6 +99,8 @@ pub(crate) async fn attempt<T, E: Into<Failure>>(request: impl Future<Output = R
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
+
+    use tokio::time::sleep;
 
     use super::*;
 

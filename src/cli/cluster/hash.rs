@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use backon::{ConstantBuilder, Retryable as _};
 use serde::Serialize;
 use serde_json::json;
-use tokio::time::sleep;
 use weir_admin_api::groups::ReplicaHash;
 use weir_admin_api::routes;
 
@@ -14,9 +14,10 @@ use crate::client::{ApiClient, ClientError, report};
 use super::api;
 use crate::format::table;
 
-/// How often to retry while the replicas are at different indexes.
-const ATTEMPTS: usize = 20;
-const PAUSE: Duration = Duration::from_millis(300);
+/// The retries while the replicas are at different indexes.
+const RETRIES: ConstantBuilder = ConstantBuilder::new()
+    .with_delay(Duration::from_millis(300))
+    .with_max_times(19);
 
 /// The control plane's group. Every active or draining node has a replica of it.
 const META_GROUP: u64 = 0;
@@ -141,11 +142,7 @@ async fn compare_group(
     group: u64,
     replicas: &[u64],
 ) -> (Vec<Option<ReplicaHash>>, HashComparison) {
-    let mut outcome = (Vec::new(), HashComparison::Incomplete);
-    for attempt in 0..ATTEMPTS {
-        if attempt > 0 {
-            sleep(PAUSE).await;
-        }
+    let compare = || async {
         let mut responses = Vec::new();
         for node in replicas {
             let fetched = match clients.get(node) {
@@ -157,12 +154,12 @@ async fn compare_group(
             responses.push(response.filter(|response| response.node == *node));
         }
         let verdict = compare_hashes(&responses);
-        outcome = (responses, verdict);
-        if matches!(verdict, HashComparison::Equal | HashComparison::Different) {
-            break;
+        match verdict {
+            HashComparison::Equal | HashComparison::Different => Ok((responses, verdict)),
+            HashComparison::Moving | HashComparison::Incomplete => Err((responses, verdict)),
         }
-    }
-    outcome
+    };
+    compare.retry(RETRIES).await.unwrap_or_else(|last| last)
 }
 
 #[cfg(test)]
