@@ -21,7 +21,15 @@ pub enum BucketError {
     /// The object ends before the range that was read.
     #[error("the object is shorter than when it was written")]
     Truncated,
-    /// The server refused the request, failed, or did not respond.
+    /// The server responded with an S3 error.
+    #[error("{code}: {message}{}", advice(code))]
+    Response {
+        /// Its code, such as `AccessDenied`.
+        code: String,
+        /// Its message.
+        message: String,
+    },
+    /// The request failed in another way, or got no response.
     #[error("{0}")]
     Failed(String),
 }
@@ -30,7 +38,7 @@ impl BucketError {
     /// Whether the object is in an archive, from which it must be retrieved before it can be read.
     #[must_use]
     pub fn is_archived(&self) -> bool {
-        matches!(self, Self::Failed(reason) if reason.starts_with("InvalidObjectState"))
+        matches!(self, Self::Response { code, .. } if code == "InvalidObjectState")
     }
 
     /// Whether the bucket refuses to replace or delete an object, under a retention policy or a hold of GCS, or a bucket lock of R2.
@@ -41,7 +49,7 @@ impl BucketError {
             "ObjectUnderActiveHold",
             "ObjectLockedByBucketPolicy",
         ];
-        matches!(self, Self::Failed(reason) if codes.iter().any(|code| reason.starts_with(code)))
+        matches!(self, Self::Response { code, .. } if codes.contains(&code.as_str()))
     }
 }
 
@@ -52,16 +60,19 @@ impl From<object_store::Error> for BucketError {
             (object_store::Error::NotFound { .. }, None | Some("NoSuchKey")) => Self::Missing,
             (_, Some("InvalidRange")) => Self::Truncated,
             (_, None) if status(&error) == Some(StatusCode::RANGE_NOT_SATISFIABLE) => Self::Truncated,
-            _ => Self::Failed(reason(&text).unwrap_or_else(|| with_cause(&error, &text))),
+            _ => s3_error(&text).unwrap_or_else(|| Self::Failed(with_cause(&error, &text))),
         }
     }
 }
 
 /// The code and the message of an S3 error. The rest of its body may repeat the request with its session token.
-fn reason(body: &str) -> Option<String> {
+fn s3_error(body: &str) -> Option<BucketError> {
     let code = element(body, "Code")?;
     let message = element(body, "Message").unwrap_or("refused").trim_end_matches('.');
-    Some(format!("{code}: {message}{}", advice(code)))
+    Some(BucketError::Response {
+        code: code.to_owned(),
+        message: message.to_owned(),
+    })
 }
 
 fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
@@ -153,8 +164,9 @@ impl Failure {
     }
 
     pub(crate) fn of_response(status: StatusCode, body: &str) -> Self {
-        let text = reason(body).unwrap_or_else(|| format!("the server responds with {status}"));
-        Self::new(Kind::of_response(status, body), text)
+        let error = s3_error(body).unwrap_or_else(|| BucketError::Failed(format!("the server responds with {status}")));
+        let kind = Kind::of_response(status, body);
+        Self { error, kind }
     }
 }
 
@@ -254,6 +266,21 @@ mod tests {
         }
         assert_eq!(Kind::of_response(StatusCode::OK, "<Error><Co"), Kind::Transient);
         assert_eq!(Kind::of_response(StatusCode::TOO_MANY_REQUESTS, ""), Kind::Throttled);
+    }
+
+    #[test]
+    fn only_the_code_shows_an_archive_or_a_lock() {
+        for (code, expected) in [
+            ("InvalidObjectState", (true, false)),
+            ("RetentionPolicyNotMet", (false, true)),
+            ("AccessDenied", (false, false)),
+        ] {
+            let error = BucketError::from(object_store::Error::Generic {
+                store: "S3",
+                source: format!("<Error><Code>{code}</Code><Message>InvalidObjectState</Message></Error>").into(),
+            });
+            assert_eq!((error.is_archived(), error.is_locked()), expected, "{code}");
+        }
     }
 
     #[test]

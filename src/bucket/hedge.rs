@@ -24,7 +24,8 @@ pub(crate) enum Stalled {
 }
 
 /// Runs `attempt`, and starts another whenever none has made progress for `stall_timeout`. The argument of `attempt` is true
-/// for such a repeat. Returns the first result, but skips a [`BucketError::Failed`] while other attempts are still running.
+/// for such a repeat. Returns the first result, but skips a [`BucketError::Response`] or a [`BucketError::Failed`] while other
+/// attempts are still running.
 pub(crate) async fn hedged<T, F: Future<Output = Result<T, Failure>>>(
     mut stall_timeout: Duration,
     stalled: Stalled,
@@ -37,7 +38,7 @@ pub(crate) async fn hedged<T, F: Future<Output = Result<T, Failure>>>(
         tokio::select! {
             biased;
             Some(result) = running.next() => {
-                let has_failed = matches!(result, Err(Failure { error: BucketError::Failed(_), .. }));
+                let has_failed = matches!(result, Err(Failure { error: BucketError::Response { .. } | BucketError::Failed(_), .. }));
                 if running.is_empty() || !has_failed {
                     return result;
                 }

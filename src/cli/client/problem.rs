@@ -21,6 +21,18 @@ struct Document {
     code: Option<String>,
 }
 
+/// The problems whose titles are about the stream, so that its name can follow them.
+const STREAM_PROBLEMS: [&str; 8] = [
+    "invalid-name",
+    "name-too-long",
+    "offset-mismatch",
+    "stream-not-found",
+    "stream-gone",
+    "stream-closed",
+    "stream-full",
+    "content-type-mismatch",
+];
+
 /// The body of an error of the control paths, which the protocol describes.
 #[derive(Deserialize)]
 struct Control {
@@ -115,9 +127,14 @@ pub(super) fn from_response(
         _ if problem.kind.ends_with(":quota-exceeded") => "`weir policy list` shows the quotas".to_owned(),
         _ => String::new(),
     };
-    // After a title, a name would look like the value that the title calls wrong.
+    let kind = problem.kind.strip_prefix("urn:weir:problem:");
+    let is_about_stream = match kind {
+        Some(kind) => STREAM_PROBLEMS.contains(&kind),
+        None => body.is_empty() && matches!(status, StatusCode::NOT_FOUND | StatusCode::GONE),
+    };
+    // After any other title, a name would look like the value that the title calls wrong.
     let (title, name) = match name {
-        Some(name) if !problem.title.starts_with("The stream ") => (format!("stream {name}: {}", problem.title), None),
+        Some(name) if !is_about_stream => (format!("stream {name}: {}", problem.title), None),
         name => (problem.title, name),
     };
     let parts = [
@@ -132,9 +149,7 @@ pub(super) fn from_response(
         .and_then(|value| value.to_str().ok()?.parse().ok());
     ClientError::ErrorResponse {
         status,
-        code: problem
-            .code
-            .or_else(|| Some(problem.kind.strip_prefix("urn:weir:problem:")?.to_owned())),
+        code: problem.code.or(kind.map(str::to_owned)),
         title,
         detail: parts.join("; "),
         retry_after: seconds.map(Duration::from_secs),
