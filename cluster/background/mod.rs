@@ -36,6 +36,8 @@ const MAX_RESTART_DELAY: Duration = Duration::from_secs(30);
 /// Starts background tasks. The default lets them run until they return.
 #[derive(Debug, Clone, Default)]
 pub struct Supervisor {
+    /// Tasks begin when this becomes true.
+    started: Option<watch::Receiver<bool>>,
     /// Tasks are cancelled when this becomes true, or its sender is dropped.
     stopped: Option<watch::Receiver<bool>>,
     /// Why the process must end.
@@ -87,7 +89,15 @@ impl Supervisor {
     pub(crate) fn until(&self, stopped: watch::Receiver<bool>) -> Self {
         Self {
             stopped: Some(stopped),
-            failed: self.failed.clone(),
+            ..self.clone()
+        }
+    }
+
+    /// A supervisor of the same node whose tasks begin only when `started` becomes true.
+    pub(crate) fn once(&self, started: watch::Receiver<bool>) -> Self {
+        Self {
+            started: Some(started),
+            ..self.clone()
         }
     }
 
@@ -100,6 +110,14 @@ impl Supervisor {
         metrics::describe_counter!(PANICS, "panics of background tasks");
         // An alert on the increase needs the series before the first panic.
         metrics::counter!(PANICS, "task" => name).increment(0);
+        let task = match self.started.clone() {
+            Some(mut started) => Box::pin(async move {
+                if started.wait_for(|started| *started).await.is_ok() {
+                    task.await;
+                }
+            }),
+            None => task,
+        };
         let Some(mut stopped) = self.stopped.clone() else {
             tokio::spawn(task);
             return;

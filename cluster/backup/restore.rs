@@ -4,10 +4,9 @@
 //! is marked as ahead of its log, as if it had been received in a snapshot. So the logs begin after the restored state, and nodes
 //! that join receive that state.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -18,7 +17,8 @@ use weir_meta::{
     ReplicaId, Slot, Zone,
 };
 use weir_proto::raft as pb;
-use weir_protocol::{Feature, StreamName, Timestamp};
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
+use weir_protocol::{StreamName, Timestamp};
 use weir_storage::catalog::Assembled;
 use weir_storage::command::{Batch, Delete};
 use weir_storage::contract::Storage;
@@ -223,8 +223,8 @@ fn fill_data_dir(
         cluster,
         groups: manifest.groups.len() as u64,
         replication_factor: manifest.replication_factor,
-        version: Feature::Epochs.version(),
-        is_automatic: false,
+        version: OLDEST_SERVED_VERSION,
+        is_automatic: true,
         nodes: vec![NewNode {
             uuid: identity.uuid,
             addresses: Addresses {
@@ -262,7 +262,6 @@ fn fill_data_dir(
     let mut commands = Vec::new();
     // Earlier releases do not record authentication, but only a node that has it hands out its tokens.
     if extras.had_auth || !manifest.tokens.is_empty() {
-        bootstrap.version = bootstrap.version.max(Feature::RequiredAuth.version());
         commands.push(Identity::auth_command());
     }
     commands.push(crate::streams::new_epoch().encode());
@@ -302,7 +301,6 @@ fn fill_data_dir(
     let tokens = manifest.tokens.iter().cloned();
     commands.extend(tokens.map(|token| token.command().encode()));
     identity.restored = commands;
-    bootstrap.is_automatic = Feature::Splits.is_in(bootstrap.version);
     let first_command = Command::Bootstrap(bootstrap.clone());
     identity.member = Some(Member {
         cluster: bootstrap.cluster,

@@ -4,12 +4,16 @@
 //! A program supports a range of versions. The meta group's state has the one in force. It rises once all nodes support a
 //! newer one. Each group then switches at an entry in its own log. Two nodes talk to each other if both support
 //! the cluster's version, as far as either of them knows it.
+//!
+//! Data below [`OLDEST_SERVED_VERSION`] is about to switch to that, so a node tells others that its cluster has it already. Programs
+//! that lack it then refuse this node, as it refuses them.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use serde::Serialize;
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 /// A range of supported versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -59,18 +63,11 @@ pub(crate) struct PeerVersions {
 }
 
 impl PeerVersions {
-    /// Parses the headers of a link. Programs that support version 1 only send no range.
+    /// Parses the headers of a link.
     pub(crate) fn parse(running: &str, known: &str, is_member: bool) -> Option<Self> {
         let running: u32 = running.parse().ok()?;
-        let known = match known {
-            "" => Versions {
-                oldest: running,
-                newest: running,
-            },
-            known => Versions::parse(known)?,
-        };
         Some(Self {
-            known,
+            known: Versions::parse(known)?,
             running: if is_member { running } else { 0 },
         })
     }
@@ -114,7 +111,7 @@ impl Compatibility {
     pub(crate) fn introduce(&self) -> PeerVersions {
         PeerVersions {
             known: self.known,
-            running: self.running(),
+            running: self.running().max(OLDEST_SERVED_VERSION),
         }
     }
 
@@ -125,18 +122,6 @@ impl Compatibility {
     pub(crate) fn admit(&self, node: u64, theirs: PeerVersions) -> Result<(), String> {
         let ours = self.introduce();
         let cluster = ours.running.max(theirs.running);
-        if cluster == 0 {
-            let overlap = ours.known.oldest <= theirs.known.newest && theirs.known.oldest <= ours.known.newest;
-            return if overlap {
-                Ok(())
-            } else {
-                Err(format!(
-                    "node {node} supports cluster versions {}, but this node supports {}: bootstrap a cluster with \
-                     one version of Weir",
-                    theirs.known, ours.known
-                ))
-            };
-        }
         for (whose, known) in [
             (format!("node {node}"), theirs.known),
             ("the other node".to_owned(), ours.known),
@@ -144,7 +129,7 @@ impl Compatibility {
             if known.newest < cluster {
                 return Err(format!(
                     "{whose} runs a release of Weir that is too old: it supports cluster versions {known}, and the \
-                     cluster has {cluster}. Start it with the same version of Weir as the other nodes"
+                     cluster needs {cluster}. Start it with the same version of Weir as the other nodes"
                 ));
             }
             if known.oldest > cluster {
@@ -193,6 +178,8 @@ mod tests {
         node
     }
 
+    const LAST: u32 = OLDEST_SERVED_VERSION;
+
     #[test]
     fn adjacent_releases_connect_until_version_rises() {
         let talk = |one: &Compatibility, other: &Compatibility| {
@@ -201,29 +188,43 @@ mod tests {
             assert_eq!(there.is_ok(), back.is_ok());
             there
         };
-        let old = node(1, 1, 1);
-        assert_eq!(talk(&old, &node(1, 2, 1)), Ok(()));
+        let old = node(1, LAST, LAST);
+        assert_eq!(talk(&old, &node(1, LAST + 1, LAST)), Ok(()));
         // The new version is in force, but one of the nodes does not know that yet.
-        assert_eq!(talk(&node(1, 2, 1), &node(1, 2, 2)), Ok(()));
-        let refused = talk(&node(1, 2, 2), &old).unwrap_err();
+        assert_eq!(talk(&node(1, LAST + 1, LAST), &node(1, LAST + 1, LAST + 1)), Ok(()));
+        let refused = talk(&node(1, LAST + 1, LAST + 1), &old).unwrap_err();
         assert!(
             refused.contains("node 2 runs a release of Weir that is too old"),
             "{refused}"
         );
-        let refused = talk(&node(1, 2, 1), &node(2, 3, 0)).unwrap_err();
+        let refused = talk(&old, &node(LAST + 1, LAST + 2, 0)).unwrap_err();
         assert!(refused.contains("too new"), "{refused}");
         // Neither node belongs to a cluster yet.
-        assert_eq!(talk(&node(1, 2, 0), &node(2, 3, 0)), Ok(()));
-        assert!(talk(&node(1, 2, 0), &node(3, 3, 0)).is_err());
+        assert_eq!(talk(&node(1, LAST, 0), &node(LAST, LAST + 1, 0)), Ok(()));
+        assert!(talk(&node(1, LAST, 0), &node(LAST + 1, LAST + 1, 0)).is_err());
     }
 
     #[test]
-    fn missing_range_means_single_version() {
-        let first = PeerVersions::parse("1", "", true).unwrap();
-        assert_eq!((first.known.to_string().as_str(), first.running), ("1-1", 1));
+    fn older_data_needs_peers_that_can_switch() {
+        let own = node(1, LAST, LAST - 1);
+        let peer = |newest| PeerVersions {
+            known: Versions { oldest: 1, newest },
+            running: LAST - 1,
+        };
+        assert_eq!(own.admit(2, peer(LAST)), Ok(()));
+        assert!(own.admit(2, peer(LAST - 1)).unwrap_err().contains("too old"));
+        // An older program refuses a caller whose cluster has a version that it lacks.
+        assert_eq!(own.introduce().running, LAST);
+    }
+
+    #[test]
+    fn headers_are_parsed() {
+        let member = PeerVersions::parse("10", "1-11", true).unwrap();
+        assert_eq!((member.known.to_string().as_str(), member.running), ("1-11", 10));
         let stranger = PeerVersions::parse("1", "1-2", false).unwrap();
         assert_eq!((stranger.known.to_string().as_str(), stranger.running), ("1-2", 0));
-        assert_eq!(PeerVersions::parse("", "", true), None);
+        assert_eq!(PeerVersions::parse("1", "", true), None);
+        assert_eq!(PeerVersions::parse("", "1-2", true), None);
         assert_eq!(PeerVersions::parse("1", "2-1", true), None);
     }
 }

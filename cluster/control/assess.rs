@@ -2,6 +2,7 @@
 
 use weir_meta::{GroupInfo, MetaState, NodeId, NodeState};
 use weir_mutant::Mutant;
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
 use weir_protocol::reason::FaultReason;
 
 use crate::group::{Group, HealthIssue};
@@ -62,6 +63,9 @@ fn worst_replica(state: &MetaState, manager: &ReplicaManager, node: NodeId) -> R
     let is_awaited = manager.context().health.is_starting() && is_awaited(state, node, worst.is_some());
     let least = if is_awaited {
         ReplicaState::Awaited
+    } else if state.cluster_version() < OLDEST_SERVED_VERSION {
+        // Also a node without replicas waits for the switch.
+        ReplicaState::CatchingUp
     } else {
         ReplicaState::Current
     };

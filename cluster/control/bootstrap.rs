@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use weir_consensus::peer::{CallError, Method, Peers, Status};
 use weir_meta::{Bootstrap, ClusterId, Command, NewNode, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control as pb;
-use weir_protocol::Feature;
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::identity::Member;
 use super::reminder::Reminder;
@@ -250,10 +250,12 @@ async fn query_listed_nodes(others: &[String], this_node: &NewNode, peers: &Arc<
                 );
                 missing.push(format!("{address}: the same node as another address in the list"));
             }
+            Some(_) if hello.newest_version < OLDEST_SERVED_VERSION => {
+                missing.push(format!("{address}: it runs a release of Weir that is too old"));
+            }
             Some(node) => {
                 new_nodes.push(node);
-                // A node that reports no version supports only the first.
-                version = version.min(hello.newest_version.max(1));
+                version = version.min(hello.newest_version);
             }
             None => missing.push(format!("{address}: its addresses are invalid")),
         }
@@ -331,7 +333,7 @@ fn first_member(description: &NodeDescription, nodes: Vec<NewNode>, version: u32
         .zip(&nodes)
         .map(|(id, node)| (id, node.addresses.peer.to_string()));
     let peers = peers.collect();
-    let is_automatic = description.chooses_groups && Feature::Splits.is_in(version);
+    let is_automatic = description.chooses_groups;
     let bootstrap = Bootstrap {
         cluster: ClusterId(uuid::Uuid::new_v4().as_u128()),
         groups: if is_automatic {

@@ -1,4 +1,5 @@
-//! Raises the cluster version, once all nodes have supported a newer one for a while, or when an operator asks for it.
+//! Raises the cluster version: at once for data that this program does not serve, and otherwise when all nodes have supported a
+//! newer one for a while, or when an operator asks for it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 use weir_consensus::version::Compatibility;
 use weir_meta::{Command, MetaState};
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::commands::{CommandError, Commands};
 use super::meta_group_state::MetaGroupState;
@@ -43,6 +45,40 @@ pub(crate) struct Upgrader {
 }
 
 impl Upgrader {
+    /// Returns once the cluster has a version that this program serves. Older data switches as soon as the meta group has a
+    /// majority. No other node is asked: one that is down must not hold up the start, and one whose program lacks the version is
+    /// refused anyway. Every node proposes the switch, as the leader may run the last release, which waits for all nodes.
+    pub(crate) async fn until_served(&self) {
+        let mut states = self.machine.states();
+        let from = states.borrow().cluster_version();
+        if from >= OLDEST_SERVED_VERSION {
+            return;
+        }
+        let to = OLDEST_SERVED_VERSION;
+        tracing::warn!(
+            from,
+            to,
+            "the data has an older cluster version: this node serves once a majority of the nodes has switched it"
+        );
+        let propose = async {
+            while !self.after.is_zero() && self.commands.run(Command::Upgrade { to }).await.is_err() {
+                tokio::time::sleep(LEADER_PAUSE).await;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            _ = states.wait_for(|state| state.cluster_version() >= to) => {}
+            () = propose => {}
+        }
+        self.versions.note_running(to);
+        tracing::info!(
+            from,
+            to,
+            "raised the cluster version: older binaries can no longer join"
+        );
+    }
+
     /// The newest version that all nodes in use support, by their current responses.
     async fn common_version(&self, state: &MetaState) -> Result<u32, UpgradeError> {
         let current = state.cluster_version();
@@ -91,7 +127,7 @@ impl Upgrader {
         loop {
             tokio::time::sleep(SURVEY_INTERVAL.min(self.after.max(LEADER_PAUSE))).await;
             let state = Arc::clone(&self.machine.states().borrow());
-            let may_rise = (1..self.versions.known().newest).contains(&state.cluster_version());
+            let may_rise = (OLDEST_SERVED_VERSION..self.versions.known().newest).contains(&state.cluster_version());
             if self.after.is_zero() || !may_rise || !self.commands.replica().observer.is_leader() {
                 supported_since = None;
                 continue;

@@ -8,9 +8,8 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use weir_consensus::raft::LogHold;
 use weir_proto::control::{self as pb, copy_request::Request};
-use weir_protocol::Feature;
 
-use super::source::{DATA_TIMEOUT, Source};
+use super::source::Source;
 use super::{CopyError, need_of};
 use crate::group::Group;
 use crate::work::WorkProgress;
@@ -47,11 +46,6 @@ impl Holds {
         Source::all(&self.group.context().peers, &self.group)
     }
 
-    /// Whether all nodes know holds. An older release reads all its records to respond to one.
-    fn are_cheap(&self) -> bool {
-        self.group.context().has(Feature::PulledCopies)
-    }
-
     /// Asks for the entries after an index. Returns the replicas that have responded.
     pub(super) async fn request(&self, after: u64) -> Vec<(Source, pb::CopyReply)> {
         let request = pb::CopyRequest {
@@ -62,9 +56,8 @@ impl Holds {
                 after,
             }),
         };
-        let timeout = if self.are_cheap() { TIMEOUT } else { DATA_TIMEOUT };
         let calls = self.others().into_iter().map(|source| {
-            let reply = source.ask(&request, timeout);
+            let reply = source.ask(&request, TIMEOUT);
             async move { Some((source, reply.await.ok()?)) }
         });
         join_all(Vec::from_iter(calls)).await.into_iter().flatten().collect()
@@ -72,9 +65,6 @@ impl Holds {
 
     /// Renews the holds, and returns the leader's log if it has responded.
     async fn renew(&self, after: u64) -> Option<pb::HeldLog> {
-        if !self.are_cheap() {
-            return None;
-        }
         let replies = self.request(after).await;
         let mut logs = replies.into_iter().filter_map(|(_, reply)| reply.log);
         logs.find(|log| log.is_leader)

@@ -113,7 +113,7 @@ impl Group {
         let leader = Arc::new(LeaderTracker::new(&host));
         let (writer, proposals) = Writer::new(&host, &leader);
         let remote = Arc::new(Remote::new(&host, &leader));
-        let (barrier, reads) = ReadBarrier::new(&host, &leader);
+        let (barrier, reads) = ReadBarrier::new(&host, &leader, &writer);
         let reader = Arc::new(Reader::new(&host, &leader, &writer, &remote, Arc::clone(&barrier)));
 
         let supervisor = &host.context.supervisor;

@@ -7,6 +7,7 @@ use weir_consensus::blocking::on_its_own_thread;
 use weir_consensus::peer::{Network, Peers};
 use weir_journal::Disk;
 use weir_meta::MetaState;
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::options::{NodeOptions, OpenError, RestoreHook};
 use super::peer_endpoint::NodeState;
@@ -159,6 +160,17 @@ impl DataDirectory {
     pub(super) fn note_restored(&mut self) -> Result<(), OpenError> {
         self.identity.restored.clear();
         self.save()
+    }
+}
+
+/// Refuses older data if the operator has turned automatic switches off, as the node could not serve without one. Only reads.
+pub(super) fn check_may_switch(options: &NodeOptions) -> Result<(), OpenError> {
+    if !options.upgrade_after.is_zero() {
+        return Ok(());
+    }
+    match stored_state(&options.platform.disk, &options.data_dir).map(|state| state.cluster_version()) {
+        Some(version @ 1..OLDEST_SERVED_VERSION) => Err(OpenError::MustSwitch(version)),
+        _ => Ok(()),
     }
 }
 

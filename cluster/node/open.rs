@@ -16,7 +16,7 @@ use super::attempts::Attempts;
 use super::bootstrap::{
     bootstrap_cluster, check_restored_auth, check_restored_stores, complete_restored, describe_node, wait_for_state,
 };
-use super::data_directory::DataDirectory;
+use super::data_directory::{DataDirectory, check_may_switch};
 use super::disk_load::watch_disk_load;
 use super::dispatch::MemberParts;
 use super::flush::flush_memtables;
@@ -77,6 +77,7 @@ impl Node {
         setup.options.platform.threads.enter();
         if setup.options.storage != StorageKind::Memory {
             check_mounted(&*setup.options.platform.disk, &setup.options.data_dir)?;
+            check_may_switch(&setup.options)?;
         }
         // Only redb is replicated.
         if setup.options.storage != StorageKind::Redb {

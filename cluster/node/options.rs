@@ -10,6 +10,7 @@ use weir_consensus::raft::ADVICE;
 use weir_consensus::version::Versions;
 use weir_meta::NodeUuid;
 use weir_protocol::Clock;
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::Platform;
 use super::memory::MemoryBudget;
@@ -174,6 +175,13 @@ pub enum OpenError {
     /// The node should force a new cluster, but belongs to none.
     #[error("a new cluster cannot be forced: the data directory {0} belongs to no cluster")]
     NothingToForce(PathBuf),
+    /// The data has this cluster version, in which the node does not serve, and automatic switches are turned off.
+    #[error(
+        "the data has cluster version {0}, and this release serves only from version {OLDEST_SERVED_VERSION} on. The switch \
+         cannot be undone, and upgrade_after = \"0s\" forbids it. Take a backup with the old binary, and then start \
+         this one once without that setting"
+    )]
+    MustSwitch(u32),
     /// The backend cannot be replicated.
     #[error("only redb can be replicated: a cluster of several nodes needs storage 'redb'")]
     NotReplicated,

@@ -115,13 +115,17 @@ impl Tasks {
         // Both are critical: `placement` opens and closes replicas, and `storage-watch` ends the process when storage fails.
         supervisor.spawn_critical("placement", follower.run());
         supervisor.spawn_critical("storage-watch", failures);
-        supervisor.spawn("reconcile", reconciler.clone(), reconcile);
-        supervisor.spawn("upgrade", Arc::clone(&upgrader), Upgrader::run);
         supervisor.spawn("announce", announcer, Announcer::run);
         supervisor.spawn("fitness", sampler, Sampler::run);
         let survey = (Arc::clone(&self.survey), Arc::clone(&self.machine));
         supervisor.spawn("survey", survey, |(survey, machine)| control::survey(survey, machine));
         self.repairs.spawn(supervisor);
+        self.recoverer.spawn(supervisor);
+        // The tasks above give older data the majority that it needs for its switch. All others wait for that.
+        let supervisor = &after_switch(supervisor, Arc::clone(&upgrader));
+        supervisor.spawn("reconcile", reconciler.clone(), reconcile);
+        supervisor.spawn("upgrade", Arc::clone(&upgrader), Upgrader::run);
+        self.repairs.spawn_scrubs(supervisor);
         self.eraser
             .spawn(supervisor, Arc::clone(&self.subscriptions), Arc::clone(&self.meta));
         let router = &self.streams.router;
@@ -162,7 +166,6 @@ impl Tasks {
             tier: Arc::clone(&self.repairs.tier),
         };
         supervisor.spawn("recovery", settler, Settler::run);
-        self.recoverer.spawn(supervisor);
         let admin = Admin::new(AdminParts {
             reconciler,
             splitter: self.splitter,
@@ -177,6 +180,16 @@ impl Tasks {
         supervisor.spawn("readiness", admin.clone(), watch_start);
         admin
     }
+}
+
+/// A supervisor whose tasks begin once the cluster has a version that this program serves.
+fn after_switch(supervisor: &Supervisor, upgrader: Arc<Upgrader>) -> Supervisor {
+    let (switched, has_switched) = signal::channel(false);
+    supervisor.spawn_critical("switch", async move {
+        upgrader.until_served().await;
+        switched.send_replace(true);
+    });
+    supervisor.once(has_switched)
 }
 
 /// Applies each new state of the meta group to this node.

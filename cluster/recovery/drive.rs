@@ -11,7 +11,6 @@ use weir_meta::plan::{self, Loss, RecoveryOptions, RecoveryPlan};
 use weir_meta::{ClusterId, MetaState, NodeId, recoveries};
 use weir_proto::control::{self as pb, recover_request::Request};
 use weir_proto::raft;
-use weir_protocol::Feature;
 
 use super::roll_call::RollCall;
 use super::survivor::FREEZE_TIMEOUT;
@@ -70,10 +69,6 @@ impl Recoverer {
         }
         let options = self.options(request);
         let (attempt, survivors, plan) = self.wait_for_survivors(request, options).await?;
-        let is_needed = request.as_copy || !plan.lost_nodes.is_empty() || survivors.iter().any(has_left_history);
-        if plan.switches_to_version.is_some() && !is_needed {
-            return Err(RecoveryError::Refused(Feature::Recovery.refusal().to_owned()));
-        }
         if !request.as_copy && are_superseded(&survivors) {
             return Err(RecoveryError::Refused(
                 "the cluster was recovered without these nodes, and may be running. To access their writes, add \
@@ -146,11 +141,6 @@ impl Recoverer {
     fn own_addresses(&self) -> BTreeSet<String> {
         addresses(&self.state()).map(|(_, address)| address).collect()
     }
-}
-
-fn has_left_history(survivor: &pb::Survivor) -> bool {
-    let mut logs = survivor.replicas.iter().flat_map(|replica| &replica.log);
-    survivor.is_rolled_back || logs.any(|log| !log.divergence.is_empty())
 }
 
 fn log_ends(survivors: &[pb::Survivor]) -> Vec<pb::LogEnd> {

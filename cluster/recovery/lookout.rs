@@ -151,7 +151,7 @@ impl Recoverer {
     }
 
     /// The nodes that respond, by address. A stale DNS record may lead to any node, so behind a name its own word counts.
-    async fn visit(&self, addresses: &BTreeSet<String>) -> Vec<HelloReply> {
+    pub(super) async fn visit(&self, addresses: &BTreeSet<String>) -> Vec<HelloReply> {
         let calls = addresses.iter().map(|address| async move {
             let mut hello = self.discovery.call_with(&self.anonymous, address).await.ok()?;
             if address.parse::<SocketAddr>().is_ok() || address.starts_with("localhost:") {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_consensus::limits::PAST_RECONNECT_PAUSE;
 use weir_meta::{MetaState, NodeState, is_later};
 use weir_proto::control as pb;
-use weir_protocol::Feature;
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::{Recoverer, RecoveryError, RecoveryRequest};
 use crate::control::HelloResult;
@@ -33,6 +33,9 @@ impl Recoverer {
             self.check_tls(&responses, &request.lost_nodes).await?;
         }
         let state = self.state();
+        if state.cluster_version() < OLDEST_SERVED_VERSION {
+            self.check_releases(&responses).await?;
+        }
         let mut call = RollCall::default();
         let mut survivors: BTreeMap<u64, &pb::HelloReply> = BTreeMap::new();
         for (address, hello) in &responses {
@@ -77,6 +80,22 @@ impl Recoverer {
         }
     }
 
+    /// Refuses to count a node as lost whose release is too old to talk to this one. It responds only to a stranger.
+    async fn check_releases(&self, responses: &BTreeMap<String, HelloResult>) -> Result<(), RecoveryError> {
+        let failed = responses.iter().filter(|(_, hello)| hello.is_err());
+        let strangers = self.visit(&failed.map(|(address, _)| address.clone()).collect()).await;
+        let is_too_old = |hello: &&pb::HelloReply| {
+            hello.cluster == self.discovery.cluster && hello.newest_version < OLDEST_SERVED_VERSION
+        };
+        match strangers.iter().find(is_too_old) {
+            None => Ok(()),
+            Some(hello) => Err(RecoveryError::Refused(format!(
+                "the node at {} is not lost, but runs a release of Weir that is too old: upgrade it first",
+                hello.peer_address
+            ))),
+        }
+    }
+
     fn classify(&self, hello: &pb::HelloReply, state: &MetaState) -> Caller {
         let discovery = &self.discovery;
         let info = hello.uuid.parse().ok().and_then(|uuid| state.node_by_uuid(uuid));
@@ -101,8 +120,6 @@ impl Recoverer {
             Caller::Absent("was removed from the cluster earlier, and is left out")
         } else if theirs != own && !is_later(own, theirs) {
             Caller::Rival("was recovered separately. To continue from this node instead, stop that cluster first")
-        } else if !Feature::Recovery.is_in(hello.newest_version) {
-            Caller::Obstacle("runs a release of Weir that does not support recovery: upgrade it first")
         } else if hello.node == 0 {
             Caller::Absent("has damaged files, and is left out. It keeps them, and needs an empty directory to join")
         } else {

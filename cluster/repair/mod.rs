@@ -135,8 +135,6 @@ impl Repairs {
     /// Starts the background work.
     pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor) {
         let repairs = Arc::clone(self);
-        supervisor.spawn_job(scrub::ScrubJob { repairs }, Arc::clone(&self.scrub_requests));
-        let repairs = Arc::clone(self);
         supervisor.spawn_job(scrub::NodeFilesJob { repairs }, Arc::default());
         supervisor.spawn("health", Arc::clone(self), async |repairs| repairs.supervise().await);
         supervisor.spawn("node-files", Arc::clone(self), async |repairs| {
@@ -145,6 +143,12 @@ impl Repairs {
         // A repair closes a replica and replaces its files.
         let repairs = Arc::clone(self);
         supervisor.spawn_critical("repair", async move { repairs.run_repairs().await });
+    }
+
+    /// Starts the scrubs of the stores.
+    pub(crate) fn spawn_scrubs(self: &Arc<Self>, supervisor: &Supervisor) {
+        let repairs = Arc::clone(self);
+        supervisor.spawn_job(scrub::ScrubJob { repairs }, Arc::clone(&self.scrub_requests));
     }
 
     /// How many replicas were repaired since the node started.

@@ -6,6 +6,10 @@
 /// The newest cluster version that this program supports.
 pub const NEWEST_VERSION: u32 = 10;
 
+/// The oldest cluster version in which this program serves: that of the last release. Older entries are still applied by their
+/// rules, but older data switches to this version before a request or a leader's duty touches it.
+pub const OLDEST_SERVED_VERSION: u32 = 10;
+
 /// Defines [`Feature`] from a table. A row may give the beginning of its refusal.
 macro_rules! features {
     ($($version:literal => { $($(#[doc = $doc:literal])+ $name:ident $(= $subject:literal)?,)+ })+) => {

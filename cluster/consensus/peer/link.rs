@@ -32,8 +32,7 @@ use crate::version::Compatibility;
 pub(super) const CLUSTER_HEADER: &str = "weir-cluster";
 pub(super) const NODE_HEADER: &str = "weir-node";
 pub(super) const TRAFFIC_CLASS_HEADER: &str = "weir-lane";
-/// The cluster version, as far as the node knows it. Programs that support only version 1 send this header, but not
-/// [`VERSIONS_HEADER`].
+/// The cluster version, as far as the node knows it.
 pub(super) const RUNNING_HEADER: &str = "weir-rules";
 pub(super) const VERSIONS_HEADER: &str = "weir-versions";
 
@@ -302,7 +301,7 @@ async fn open(
         (CLUSTER_HEADER, introduction.cluster.clone()),
         (NODE_HEADER, introduction.node.to_string()),
         (TRAFFIC_CLASS_HEADER, class.name().to_owned()),
-        (RUNNING_HEADER, versions.running.max(1).to_string()),
+        (RUNNING_HEADER, versions.running.to_string()),
         (VERSIONS_HEADER, versions.known.to_string()),
     ];
     for (name, value) in headers {

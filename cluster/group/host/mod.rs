@@ -65,7 +65,8 @@ impl Host {
 
     /// Whether the local replica leads, and should do a leader's work.
     pub(crate) fn leads(&self) -> bool {
-        !self.context.standing.is_idle() && self.local().is_some_and(|local| local.replica.observer.is_leader())
+        let is_leader = |local: Arc<LocalReplica>| local.replica.observer.is_leader() && local.has_switched();
+        !self.context.standing.is_idle() && self.local().is_some_and(is_leader)
     }
 
     /// The rules that the local replica has switched to.

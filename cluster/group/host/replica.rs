@@ -63,6 +63,11 @@ impl LocalReplica {
             .with_replica_store(|store| !store.lacks_space() && store.reusable_bytes() >= MIN_REUSABLE_BYTES)
     }
 
+    /// Whether the replica has applied its group's switch to a version that this program serves. A new group begins without one.
+    pub(crate) fn has_switched(&self) -> bool {
+        self.machine.rules() >= weir_protocol::feature::OLDEST_SERVED_VERSION
+    }
+
     /// Whether the replica has caught up since it was opened. See the field.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::Relaxed)

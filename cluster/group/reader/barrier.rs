@@ -2,6 +2,9 @@
 //! acknowledged before the read began.
 //!
 //! One read index from the leader serves all waiting reads. Reads that arrive during a round wait for the next one.
+//!
+//! No read passes before the group has switched to a version that this program serves. Every replica runs the barrier after it
+//! is opened, so the one that leads proposes the switch from here.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -17,6 +20,7 @@ use crate::group::host::replica::LocalReplica;
 use crate::group::leader::LeaderTracker;
 use crate::group::trace::Spans;
 use crate::group::wait::until_changed;
+use crate::group::writer::Writer;
 use crate::limits::{LEADER_PAUSE, MAX_READ_LAG, MAX_WAITING_READS, READ_TIMEOUT};
 
 const NO_READ_INDEX: StreamFault = FaultReason::NoReadIndex.fault();
@@ -25,6 +29,7 @@ const NO_READ_INDEX: StreamFault = FaultReason::NoReadIndex.fault();
 pub(crate) struct ReadBarrier {
     host: Arc<Host>,
     leader: Arc<LeaderTracker>,
+    writer: Arc<Writer>,
     waiters: mpsc::Sender<Waiter>,
     pub(super) forwarded: ForwardedReads,
 }
@@ -59,11 +64,16 @@ impl ForwardedReads {
 }
 
 impl ReadBarrier {
-    pub(crate) fn new(host: &Arc<Host>, leader: &Arc<LeaderTracker>) -> (Arc<Self>, mpsc::Receiver<Waiter>) {
+    pub(crate) fn new(
+        host: &Arc<Host>,
+        leader: &Arc<LeaderTracker>,
+        writer: &Arc<Writer>,
+    ) -> (Arc<Self>, mpsc::Receiver<Waiter>) {
         let (waiters, waiting) = mpsc::channel(MAX_WAITING_READS);
         let barrier = Self {
             host: Arc::clone(host),
             leader: Arc::clone(leader),
+            writer: Arc::clone(writer),
             waiters,
             forwarded: ForwardedReads::default(),
         };
@@ -74,7 +84,8 @@ impl ReadBarrier {
     /// replica, as another may have replaced it meanwhile.
     pub(crate) async fn pass(&self) -> Result<Arc<LocalReplica>, StreamFault> {
         let forwarded = self.forwarded.count();
-        if let Some(local) = self.host.local().filter(|local| local.replica.reader.is_up_to_date()) {
+        let is_current = |local: &Arc<LocalReplica>| local.has_switched() && local.replica.reader.is_up_to_date();
+        if let Some(local) = self.host.local().filter(is_current) {
             self.record_passed(&local, forwarded).await;
             return Ok(local);
         }
@@ -107,8 +118,10 @@ impl ReadBarrier {
                 };
                 match tokio::time::timeout_at(limit, applied).await {
                     Ok(Some(Ok(()))) => {
-                        self.record_passed(local, forwarded).await;
-                        return Ok(());
+                        if self.switch(local).await {
+                            self.record_passed(local, forwarded).await;
+                            return Ok(());
+                        }
                     }
                     // The index may be that of an entry that the new leader does not have. It would then never be
                     // applied.
@@ -132,6 +145,16 @@ impl ReadBarrier {
             }
         }
         Err(NO_READ_INDEX)
+    }
+
+    /// Proposes the group's switch, if that is due and `local` leads. Returns whether `local` has applied it.
+    async fn switch(&self, local: &LocalReplica) -> bool {
+        if !local.has_switched() && local.replica.observer.is_leader() {
+            self.host.context.time.until_compared().await;
+            // If this fails, the round tries again.
+            let _ = self.writer.upgrade(local).await;
+        }
+        local.has_switched()
     }
 
     /// Records that `local` has reached a read index, which was requested after `forwarded` reads had gone to other nodes.

@@ -4,6 +4,7 @@
 use weir_proto::entry as pb;
 use weir_proto::entry::proposal::Op;
 use weir_protocol::Timestamp;
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::Writer;
 use crate::group::faults::{AttemptError, not_proposed};
@@ -15,6 +16,10 @@ impl Writer {
     /// is proposed: an entry that only the new rules know must come after the switch.
     pub(crate) async fn upgrade(&self, local: &LocalReplica) -> Result<(), AttemptError> {
         let version = self.host.context.versions.running();
+        if version < OLDEST_SERVED_VERSION {
+            // The meta group switches first.
+            return Err(AttemptError::NotDone);
+        }
         if local.machine.rules() >= version {
             return Ok(());
         }

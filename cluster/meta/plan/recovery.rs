@@ -9,7 +9,7 @@ use serde::Serialize;
 use thiserror::Error;
 use weir_proto::control::{SurvivingReplica, Survivor};
 use weir_proto::meta::{self as pb, recovered_group::Source};
-use weir_protocol::Feature;
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::survivors::{Candidate, choose};
 use super::{drops, meta_voters};
@@ -323,7 +323,7 @@ impl<'a> Planner<'a> {
         state.epoch = origin | (self.options.epoch & !crate::EPOCH_OF_COPY);
         state.markers.set_claim(pb::Claim::Marked);
         let cluster = state.cluster.as_mut().ok_or(PlanError::NoState)?;
-        cluster.version = cluster.version.max(Feature::Recovery.version());
+        cluster.version = cluster.version.max(OLDEST_SERVED_VERSION);
         if let Some(id) = self.options.new_cluster
             && self.recovery.copied_from.is_empty()
         {
@@ -343,7 +343,7 @@ impl<'a> Planner<'a> {
     fn settle_nodes(&mut self, survivors: &[Survivor]) -> Result<(Vec<u64>, Vec<u64>), PlanError> {
         let mut described = BTreeMap::new();
         for survivor in survivors {
-            if !Feature::Recovery.is_in(survivor.newest_version) {
+            if survivor.newest_version < OLDEST_SERVED_VERSION {
                 return Err(PlanError::OldProgram(NodeId(survivor.node)));
             }
             let description = NewNode::try_from(survivor.description.clone().unwrap_or_default())?;

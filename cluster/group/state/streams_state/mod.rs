@@ -378,7 +378,7 @@ impl ReplicatedState for StreamsState {
     }
 
     fn is_pulled(&self) -> bool {
-        Feature::PulledCopies.is_in(self.rules())
+        true
     }
 
     fn came_by_snapshot(&self) -> bool {
