@@ -102,7 +102,7 @@ pub(crate) const UNWATCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Streams that are read or watched for one subscription at a time.
 pub(crate) const SUBSCRIPTION_STEPS_IN_FLIGHT: usize = 64;
 
-/// Streams of one subscription that are watched in one round, below [`weir_protocol::Feature::IndexedLinks`].
+/// Streams of one subscription that are watched in one round.
 pub(crate) const WATCHES_PER_ROUND: usize = 10_000;
 
 /// A page of a subscription's links with fewer than this is the last one, however long their names are.

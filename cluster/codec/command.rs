@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_proto::entry::proposal::Op as PbOp;
-use weir_protocol::{Append, Create, Feature, Offset, Precondition, ProducerHeaders, StreamSeq, Timestamp};
+use weir_protocol::{Append, Create, Offset, Precondition, ProducerHeaders, StreamSeq, Timestamp};
 use weir_storage::command::{self, Command};
 use weir_storage::features::{retention, split, tier};
 use weir_storage::{Inheritance, Moment, RulesVersion};
@@ -20,8 +20,8 @@ use super::{
     window_from_pb, window_to_pb,
 };
 
-/// A proposal without an id and a time, which every node that knows these `rules` can decode.
-pub(crate) fn proposal_to_pb(command: &Command, rules: RulesVersion) -> pb::Proposal {
+/// A proposal without an id and a time.
+pub(crate) fn proposal_to_pb(command: &Command) -> pb::Proposal {
     let mut proposal = pb::Proposal::default();
     let op = match command {
         Command::Create(create) => {
@@ -87,10 +87,6 @@ pub(crate) fn proposal_to_pb(command: &Command, rules: RulesVersion) -> pb::Prop
         Command::Split(command) => PbOp::Split(command.encode_to_vec().into()),
     };
     proposal.op = Some(op);
-    // Released nodes ignore a snapshot beside a flat precondition.
-    if proposal.is_snapshot || proposal.inherited_snapshot.is_some() || !rules.has(Feature::FlatPreconditions) {
-        nest_precondition(&mut proposal);
-    }
     proposal
 }
 
@@ -141,23 +137,7 @@ pub(crate) fn proposal_from_pb(mut proposal: pb::Proposal) -> Result<Command, Ma
     Ok(command)
 }
 
-/// Gives a precondition its older form, which is a message around the write.
-fn nest_precondition(proposal: &mut pb::Proposal) {
-    if let Some(pb::Precondition { incarnation, tail }) = proposal.precondition.take() {
-        let write = Some(Box::new(pb::Proposal {
-            op: proposal.op.take(),
-            ..pb::Proposal::default()
-        }));
-        let conditional = pb::Conditional {
-            incarnation,
-            tail,
-            write,
-        };
-        proposal.op = Some(PbOp::Conditional(Box::new(conditional)));
-    }
-}
-
-/// Undoes [`nest_precondition`].
+/// Stored entries may have a precondition as a message around the write.
 fn flatten_precondition(proposal: &mut pb::Proposal) {
     if let Some(PbOp::Conditional(conditional)) = &mut proposal.op
         && proposal.precondition.is_none()

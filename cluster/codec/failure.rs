@@ -65,7 +65,7 @@ pub(crate) fn fault_to_pb(fault: &StreamFault) -> pb::Failure {
         StreamFault::StorageFull | StreamFault::MemoryFull => failure(103),
         StreamFault::Storage(what) => with_text(104, what),
         StreamFault::TooLarge => failure(105),
-        // Older releases take this for a failure of the storage. `a` is never 0.
+        // `a` is never 0, which tells this from another failure of the storage.
         StreamFault::Damaged { cause, from, resume } => pb::Failure {
             a: from.map_or(1, |from| from.position() + 2),
             b: resume.map_or(0, Offset::position),

@@ -287,36 +287,41 @@ fn write_replies(target: Target) -> [(&'static str, Reply); 8] {
     ]
 }
 
-/// Compares a message with the line of `golden.txt` that has this label.
-fn assert_golden(label: &str, message: &impl Message) {
-    let hex = String::from_iter(message.encode_to_vec().iter().map(|byte| format!("{byte:02x}")));
+/// The bytes in the line of `golden.txt` that has this label.
+fn golden(label: &str) -> Vec<u8> {
     let mut lines = include_str!("golden.txt").lines();
-    let golden = lines.find_map(|line| line.strip_prefix(label)?.strip_prefix(": "));
-    assert_eq!(Some(hex.as_str()), golden, "{label}");
+    let line = lines.find_map(|line| line.strip_prefix(label)?.strip_prefix(": "));
+    hex::decode(line.expect(label)).unwrap()
 }
 
-fn check_command(label: &str, command: &Command, version: u32) {
-    let proposal = proposal_to_pb(command, RulesVersion::new(version).unwrap());
-    assert_golden(label, &proposal);
-    let decoded = proposal_from_pb(proposal).unwrap();
-    assert_eq!(format!("{decoded:?}"), format!("{command:?}"));
+fn assert_golden(label: &str, message: &impl Message) {
+    assert_eq!(
+        hex::encode(message.encode_to_vec()),
+        hex::encode(golden(label)),
+        "{label}"
+    );
+}
+
+fn assert_decodes(label: &str, command: &Command) {
+    let decoded = proposal_from_pb(pb::Proposal::decode(&golden(label)[..]).unwrap()).unwrap();
+    assert_eq!(format!("{decoded:?}"), format!("{command:?}"), "{label}");
 }
 
 #[test]
-fn commands_keep_their_bytes_at_every_version() {
+fn commands_keep_their_bytes_and_older_forms_are_read() {
     let strict = Precondition {
         incarnation: Some(INCARNATION),
         tail: Some(offset(1)),
     };
-    for version in 1..=RulesVersion::NEWEST.number() {
-        let era = if version < 6 { "before 6" } else { "from 6" };
-        for (label, mut command) in commands() {
-            check_command(label, &command, version);
-            for (word, precondition) in [("always", Precondition::default()), ("if", strict)] {
-                if let Some(field) = command.precondition_mut() {
-                    *field = Some(precondition);
-                    check_command(&format!("{label} {word} {era}"), &command, version);
-                }
+    for (label, mut command) in commands() {
+        assert_golden(label, &proposal_to_pb(&command));
+        assert_decodes(label, &command);
+        for (word, precondition) in [("always", Precondition::default()), ("if", strict)] {
+            if let Some(field) = command.precondition_mut() {
+                *field = Some(precondition);
+                assert_golden(&format!("{label} {word} flat"), &proposal_to_pb(&command));
+                assert_decodes(&format!("{label} {word} flat"), &command);
+                assert_decodes(&format!("{label} {word} nested"), &command);
             }
         }
     }
@@ -340,9 +345,8 @@ fn replies_keep_their_bytes_and_their_kind() {
 
 #[test]
 fn misplaced_precondition_is_malformed() {
-    let conditional = create(|create| create.precondition = Some(Precondition::default()));
-    for command in [conditional, retain(None)] {
-        let mut proposal = proposal_to_pb(&command, RulesVersion::FIRST);
+    let nested = pb::Proposal::decode(&golden("append always nested")[..]).unwrap();
+    for mut proposal in [nested, proposal_to_pb(&retain(None))] {
         proposal.precondition = Some(pb::Precondition::default());
         assert_eq!(proposal_from_pb(proposal).err(), Some(Malformed));
     }

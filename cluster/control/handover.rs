@@ -10,7 +10,7 @@ use std::sync::Arc;
 use weir_consensus::raft::Replica;
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 use weir_proto::control as pb;
-use weir_protocol::{Feature, Timestamp};
+use weir_protocol::Timestamp;
 
 use crate::health::{Cause, Diagnosis, Fitness, PeerReport, Status};
 use crate::limits::PING_INTERVAL;
@@ -32,8 +32,6 @@ impl Round<'_> {
         let is_pinned = || self.state.pinned_leader(GroupId(replica.group()), self.now) == Some(NodeId(self.node));
         match self.diagnosis.fitness() {
             Fitness::Fit => false,
-            // An older release knows no probation, and its balancer would return the group.
-            Fitness::Unproven if !self.state.has(Feature::PinnedLeaders) => false,
             Fitness::Unproven => replica.observer.is_leader() && !is_pinned(),
             Fitness::Unwanted | Fitness::Impaired => replica.observer.is_leader(),
             // A shutdown makes its own transfers, and a stalled node is muted at once.

@@ -14,7 +14,6 @@ use weir_meta::placement::{NodeSpace, Space};
 use weir_meta::plan::{may_remove, meta_voters, optional_moves, startable_moves};
 use weir_meta::{Command, GroupId, MetaState, NodeId, NodeState, ReplicaId, StartMove};
 use weir_proto::control::{ReplicaProblem, SpaceReport, TierReport};
-use weir_protocol::Feature;
 
 use super::commands::Commands;
 use super::meta_group_state::MetaGroupState;
@@ -194,7 +193,6 @@ impl Reconciler {
     async fn remove_replaced(&self, state: &MetaState) {
         for (node, info) in state.nodes() {
             if matches!(info.state, NodeState::Lost { .. })
-                && state.has(Feature::Rejoin)
                 && may_remove(state, *node).is_ok()
                 && self.commands.run_here(Command::RemoveNode(*node)).await.is_ok()
             {
@@ -295,10 +293,8 @@ impl Reconciler {
         let reachability = self.peers.reachability();
         commands.retain(|command| !command.to.is_some_and(|to| reachability.is_silent(to.0)));
         // A node that has just joined reports its room only once it has started.
-        if Feature::PulledCopies.is_in(self.versions.running()) {
-            let reports = self.space_reports();
-            commands.retain(|command| command.to.is_none_or(|to| reports.contains_key(&to)));
-        }
+        let reports = self.space_reports();
+        commands.retain(|command| command.to.is_none_or(|to| reports.contains_key(&to)));
         commands
     }
 }

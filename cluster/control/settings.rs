@@ -8,7 +8,6 @@ use weir_consensus::raft::rest;
 use weir_meta::{Command, MetaState};
 use weir_proto::control as pb;
 use weir_proto::meta::Auth;
-use weir_protocol::Feature;
 
 use super::survey::{Survey, in_use};
 use super::{Commands, MetaGroupState};
@@ -114,10 +113,7 @@ impl AuthRecorder {
     pub(crate) async fn run(self) {
         loop {
             let state = Arc::clone(&self.machine.states().borrow());
-            if state.has(Feature::RequiredAuth)
-                && self.commands.replica().observer.is_leader()
-                && self.next(&state).is_some()
-            {
+            if self.commands.replica().observer.is_leader() && self.next(&state).is_some() {
                 // The last survey may be from before a node has restarted with other settings.
                 self.survey.round(in_use(&state)).await;
                 if let Some(auth) = self.next(&state) {

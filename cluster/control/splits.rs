@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use weir_meta::plan::next_splits;
 use weir_meta::{Command, GroupId, MetaState, NodeState};
 use weir_proto::control::TierReport;
-use weir_protocol::Feature;
 
 use super::reconcile::Reconciler;
 use super::survey::{Surveyed, in_use, newest_tiers};
@@ -100,7 +99,7 @@ impl Retries {
 impl Reconciler {
     /// Starts a split, if one is wanted and can begin. Returns whether it is next, so that optional moves should not begin.
     pub(super) async fn plan_split(&self, state: &MetaState, retries: &mut Retries, waiter: &Waiter) -> bool {
-        if state.has(Feature::Splits) && state.splits().setting != self.splits.automatic {
+        if state.splits().setting != self.splits.automatic {
             // All nodes then agree on whether a split is wanted, whatever each is set to.
             let _ = self.commands.run(Command::ConfigureSplits(self.splits.automatic)).await;
             return true;

@@ -24,7 +24,7 @@ use crate::time::{ClusterTime, MAX_CLOCK_ERROR_MS, OtherClocks};
 pub(crate) struct Surveyed {
     pub(crate) uuid: String,
     pub(crate) versions: Versions,
-    /// Version of its program. Empty if it does not report one.
+    /// Version of its program.
     pub(crate) program: String,
     /// How far its wall clock is ahead of this node's, in milliseconds. `None` if it does not report its time.
     pub(crate) ahead_ms: Option<i64>,
@@ -33,7 +33,7 @@ pub(crate) struct Surveyed {
     /// Why groups suffer if it leads them. Empty if they do not.
     pub(crate) trouble: String,
     pub(crate) fitness: Fitness,
-    /// `None` from an older release.
+    /// `None`, like the other reports, until it has opened its state and knows the caller as a member.
     pub(crate) health: Option<pb::HealthReport>,
     /// Its replicas that are not healthy.
     pub(crate) problems: Vec<pb::ReplicaProblem>,
@@ -42,9 +42,8 @@ pub(crate) struct Surveyed {
     pub(crate) erasure: pb::ErasureReport,
     /// Its work that waits for a group's lease.
     pub(crate) waits: Vec<pb::LeaseWait>,
-    /// Its long work. An older release reports none.
+    /// Its long work.
     pub(crate) work: Vec<pb::WorkBatch>,
-    /// `None` from an older release.
     pub(crate) space: Option<pb::SpaceReport>,
     /// `None` if it does not report them.
     pub(crate) settings: Option<pb::SharedSettings>,
@@ -72,11 +71,7 @@ impl Surveyed {
         Self {
             fitness: Fitness::of(&hello),
             uuid: hello.uuid,
-            versions: if versions.newest == 0 {
-                DEFAULT_VERSIONS
-            } else {
-                versions
-            },
+            versions,
             program: hello.program,
             ahead_ms: ahead(hello.wall),
             agreed_ahead_ms: ahead(hello.agreed_wall),
@@ -113,9 +108,6 @@ impl Surveyed {
         self.fitness == Fitness::Fit
     }
 }
-
-/// The versions of a program that reports none.
-const DEFAULT_VERSIONS: Versions = Versions { oldest: 1, newest: 1 };
 
 /// Calls the other nodes.
 pub(crate) struct Survey {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use weir_consensus::raft::Replica;
 use weir_proto::control as pb;
-use weir_protocol::Feature;
 
 use super::pass::Pass;
 use super::stamps::Stamps;
@@ -38,8 +37,7 @@ impl Job for ErasureJob {
 
     fn check_interval(&self) -> Option<Duration> {
         let within = self.eraser.erase_within();
-        let is_enabled = !within.is_zero() && self.eraser.repairs.state().has(Feature::Erasure);
-        is_enabled.then(|| CHECK_INTERVAL.min(within / MIN_CHECKS))
+        (!within.is_zero()).then(|| CHECK_INTERVAL.min(within / MIN_CHECKS))
     }
 
     async fn run_due(&mut self) -> RunResult {
@@ -66,7 +64,7 @@ impl Job for ErasureJob {
             }
         };
         let result = result_of(&reply);
-        let leftovers = eraser.leftovers(self.subscriptions.router(), &reply.buckets).await;
+        let leftovers = eraser.leftovers(&reply.buckets).await;
         reply.errors.extend(leftovers);
         eraser.requests.update(|progress| {
             reply.rewritten_bytes = progress.rewritten_bytes;

@@ -5,13 +5,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
-use weir_protocol::Feature;
 use weir_storage::features::tier;
 
 use super::Eraser;
-use super::pending::covers_all_groups;
 use crate::repair::OldFiles;
-use crate::replicas::Router;
 
 /// How long the files of a replica that has left may take to be deleted.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,17 +19,10 @@ const INHERITED: &str = "some are from before a recovery, or from a copy of the 
 
 impl Eraser {
     /// Describes each leftover. `groups` are those whose objects the pass has erased.
-    pub(super) async fn leftovers(&self, router: &Router, groups: &[u64]) -> Vec<String> {
+    pub(super) async fn leftovers(&self, groups: &[u64]) -> Vec<String> {
         let mut leftovers = self.inherited_objects(groups).await;
         leftovers.extend(self.old_files().await);
         leftovers.extend(self.former_replicas().await);
-        if !covers_all_groups(router) || self.stores_user_text().await {
-            let version = Feature::NameErasure.version();
-            leftovers.push(format!(
-                "before cluster version {version}, deleted names and subscriptions may remain on disk: finish the \
-                 upgrade"
-            ));
-        }
         leftovers
     }
 
@@ -73,15 +63,5 @@ impl Eraser {
             )
         })
         .collect()
-    }
-
-    /// Whether a deduplication table of earlier rules has an outcome with users' text.
-    async fn stores_user_text(&self) -> bool {
-        let groups = self.manager.groups();
-        let check = move || {
-            let mut replicas = groups.iter().filter_map(|group| group.host.local());
-            replicas.any(|local| local.machine.stores_user_text())
-        };
-        blocking(check).await.unwrap_or(true)
     }
 }

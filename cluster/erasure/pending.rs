@@ -17,7 +17,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::{Consistency, Feature, StreamFault, StreamName, Timestamp};
+use weir_protocol::{Consistency, StreamFault, StreamName, Timestamp};
 use weir_storage::contract::Storage;
 use weir_storage::features::subscriptions;
 use weir_storage::{MAX_FORK_DEPTH, Moment, StorageError};
@@ -92,15 +92,6 @@ pub(super) async fn await_drops(router: &Router) -> Result<(), PendingError> {
     await_rounds(router, Some(Instant::now())).await
 }
 
-/// Whether the wait covers all groups. Nodes of earlier versions cannot be asked.
-pub(super) fn covers_all_groups(router: &Router) -> bool {
-    can_query_peers(router) || router.groups().iter().all(|group| group.host.serving().is_some())
-}
-
-fn can_query_peers(router: &Router) -> bool {
-    router.context().has(Feature::NameErasure)
-}
-
 async fn await_rounds(router: &Router, erasure_began: Option<Instant>) -> Result<(), PendingError> {
     let mut wait = Wait::default();
     let mut generation_began = Instant::now();
@@ -131,15 +122,9 @@ async fn read_round(router: &Router, request: Request) -> Result<Round, StreamFa
     let read =
         |group: Arc<Group>| async move { Ok::<_, StreamFault>((group.id(), pending_drops(&group, request).await?)) };
     let read_all = |groups: Vec<Arc<Group>>| try_join_all(groups.into_iter().map(read));
-    let round = if can_query_peers(router) {
-        router
-            .on_all(Client::node(), Consistency::Linearizable, read_all)
-            .await?
-    } else {
-        let mut hosted = router.groups();
-        hosted.retain(|group| group.host.serving().is_some());
-        read_all(hosted).await?
-    };
+    let round = router
+        .on_all(Client::node(), Consistency::Linearizable, read_all)
+        .await?;
     Ok(round.into_iter().collect())
 }
 

@@ -6,8 +6,8 @@ use weir_budget::Client;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{
-    Consistency, ContentType, Create, CreateFailure, CreateStreamResult, Created, Described, Feature, ForkRequest,
-    HeadFailure, Offset, StreamFault, StreamMetadata, StreamName, Written,
+    Consistency, ContentType, Create, CreateFailure, CreateStreamResult, Created, Described, ForkRequest, HeadFailure,
+    Offset, StreamFault, StreamMetadata, StreamName, Written,
 };
 use weir_storage::command::{self, Release, RetainSource, unconditional};
 use weir_storage::{Reference, ResolvedOrigin, Retain, Retained};
@@ -125,9 +125,6 @@ impl Forks {
 
     /// A stream's id and snapshot, if it has one.
     async fn snapshot_of(&self, client: &Client, name: &StreamName) -> Result<Option<(u64, Offset)>, StreamFault> {
-        if !self.router.context().has(Feature::Snapshots) {
-            return Ok(None);
-        }
         match self.head(client, name).await {
             Ok(stream) => Ok(stream.snapshot.map(|snapshot| (stream.incarnation.id, snapshot))),
             Err(HeadFailure::NotFound | HeadFailure::Gone) => Ok(None),
@@ -210,12 +207,8 @@ impl Forks {
 
     async fn propose_retain(&self, client: &Client, retain: Retain) -> Result<(Retained, Offset), CreateFailure> {
         let source = retain.request.source.clone();
-        let fork_time = if self.router.context().has(Feature::ClockPerGroup) {
-            // The fork's group checks the time limit, by its own clock.
-            Some(self.router.group(&retain.fork)?.reader.ask_steady(client).await?)
-        } else {
-            None
-        };
+        // The fork's group checks the time limit, by its own clock.
+        let fork_time = Some(self.router.group(&retain.fork)?.reader.ask_steady(client).await?);
         match self
             .router
             .propose(client, &source, RetainSource { retain, fork_time })

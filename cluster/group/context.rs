@@ -11,8 +11,7 @@ use weir_consensus::peer::Peers;
 use weir_consensus::raft::Rounds;
 use weir_consensus::version::Compatibility;
 use weir_journal::Journal;
-use weir_protocol::failure::Lack;
-use weir_protocol::{Feature, StreamFault};
+use weir_protocol::StreamFault;
 use weir_storage::features::tier::{Blocks, Missing};
 
 use super::renewals::RenewalsByGroup;
@@ -66,28 +65,9 @@ pub(crate) struct NodeContext {
 }
 
 impl NodeContext {
-    /// Whether the cluster version in force has a feature, so that all nodes understand it. A group may not have switched yet.
-    pub(crate) fn has(&self, feature: Feature) -> bool {
-        feature.is_in(self.versions.running())
-    }
-
-    /// Refuses a client's request for a feature that the cluster version in force lacks.
-    pub(crate) fn require(&self, feature: Feature) -> Result<(), StreamFault> {
-        if self.has(feature) {
-            Ok(())
-        } else {
-            Err(StreamFault::Unsupported(Lack::Feature(feature)))
-        }
-    }
-
-    /// See [`Recent::gather`]. In an older cluster, only this node's entries are returned.
+    /// See [`Recent::gather`].
     pub(crate) async fn gather(&self, nodes: Vec<u64>, query: &recent::Query) -> BTreeMap<u64, Vec<recent::Entry>> {
-        let others = if self.has(Feature::RecentHistory) {
-            nodes
-        } else {
-            Vec::new()
-        };
-        self.recent.gather(&self.peers, self.node, others, query).await
+        self.recent.gather(&self.peers, self.node, nodes, query).await
     }
 }
 

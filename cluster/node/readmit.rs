@@ -9,8 +9,8 @@ use futures_util::future::join_all;
 use prost::Message as _;
 use weir_meta::{Command, MetaState, NewNode, NodeId, NodeState, NodeUuid};
 use weir_mutant::Mutant;
-use weir_proto::control::{self as pb, rejoin_reply::Verdict};
-use weir_protocol::Feature;
+use weir_proto::control::rejoin_reply::Verdict;
+use weir_proto::control::{self as pb};
 
 use super::dispatch::MemberParts;
 use crate::control::{CommandError, StillNeeded};
@@ -136,13 +136,6 @@ fn check_state(state: &MetaState, uuid: NodeUuid, successor: &NewNode) -> Result
         return Ok(None);
     };
     let refuse = |reason: String| Err(Objection::Refuse(reason));
-    if !state.has(Feature::Rejoin) {
-        let needed = Feature::Rejoin.version();
-        let version = state.cluster_version();
-        return refuse(format!(
-            "rejoining needs cluster version {needed}, and the cluster has {version}"
-        ));
-    }
     // Set if a crash has interrupted an earlier attempt.
     let registered = state.node_by_uuid(successor.uuid).map(|(node, _)| node);
     if !info.state.in_use() && registered.is_none() {
@@ -186,13 +179,13 @@ mod tests {
         }
     }
 
-    fn cluster(nodes: u128, replication_factor: u32, version: u32) -> MetaState {
+    fn cluster(nodes: u128, replication_factor: u32) -> MetaState {
         let mut state = MetaState::new();
         let bootstrap = Bootstrap {
             cluster: ClusterId(1),
             groups: 4,
             replication_factor,
-            version,
+            version: weir_meta::NEWEST_VERSION,
             is_automatic: false,
             nodes: (1..=nodes).map(|number| node(number, number)).collect(),
         };
@@ -201,22 +194,19 @@ mod tests {
     }
 
     #[test]
-    fn rejoin_is_refused_without_majority_or_version() {
+    fn rejoin_is_refused_without_majority() {
         let verdict = |state| check_state(&state, NodeUuid(2), &node(9, 2));
-        assert_eq!(verdict(cluster(3, 3, Feature::Rejoin.version())), Ok(Some(NodeId(2))));
-        for (nodes, factor, version) in [(2, 3, 6), (3, 1, 6), (3, 2, 6), (3, 3, 5)] {
-            let verdict = verdict(cluster(nodes, factor, version));
-            assert!(
-                matches!(verdict, Err(Objection::Refuse(_))),
-                "{nodes} {factor} {version}"
-            );
+        assert_eq!(verdict(cluster(3, 3)), Ok(Some(NodeId(2))));
+        for (nodes, factor) in [(2, 3), (3, 1), (3, 2)] {
+            let verdict = verdict(cluster(nodes, factor));
+            assert!(matches!(verdict, Err(Objection::Refuse(_))), "{nodes} {factor}");
         }
     }
 
     /// The successor must not have another node's address, and only one successor is accepted.
     #[test]
     fn rejoin_needs_free_address_and_happens_once() {
-        let mut state = cluster(3, 3, Feature::Rejoin.version());
+        let mut state = cluster(3, 3);
         let verdict = |state: &MetaState, successor| check_state(state, NodeUuid(2), &successor);
         assert!(matches!(verdict(&state, node(9, 3)), Err(Objection::Wait(_))));
         assert_eq!(verdict(&state, node(9, 7)), Ok(Some(NodeId(2))));

@@ -371,10 +371,6 @@ impl RejoinClient {
     async fn ask(&self, address: String, body: Bytes) -> (String, pb::RejoinReply) {
         let verdict = match self.peers.call_at(&address, Method::Rejoin, body, CALL_TIMEOUT).await {
             Ok(body) => return (address, pb::RejoinReply::decode(body).unwrap_or_default()),
-            Err(CallError::Refused {
-                status: Status::Malformed,
-                ..
-            }) => Verdict::Refused(format!("the node at {address} runs an older release")),
             Err(CallError::Refused { .. }) => Verdict::Wait("it is starting, or is damaged as well".to_owned()),
             Err(error) => Verdict::Wait(error.to_string()),
         };

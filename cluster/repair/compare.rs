@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use weir_protocol::Feature;
 
 use super::Repairs;
 use crate::group::Group;
@@ -29,7 +28,7 @@ impl Repairs {
             let Some(replica) = replica.filter(|replica| replica.observer.status().members.len() > 1) else {
                 return true;
             };
-            if !context.has(Feature::Comparisons) || context.standing.verdict().is_some() {
+            if context.standing.verdict().is_some() {
                 return true;
             }
             let Err(error) = replica.comparer.compare(max_age).await else {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use weir_proto::control::{self as pb, replica_problem::Kind};
-use weir_protocol::Feature;
 
 use super::Repairs;
 use crate::group::Group;
@@ -18,13 +17,7 @@ impl Repairs {
         let routing = context.routing.now();
         let replicas = routing.replicas(group.id());
         let candidates = replicas.iter().cycle().skip(group.id() as usize).take(replicas.len());
-        let surveyed = self.survey.latest();
-        let can_scrub = |node: &u64| {
-            let is_older = surveyed
-                .get(node)
-                .is_some_and(|node| !Feature::BucketScrubs.is_in(node.versions.newest));
-            *node == context.node || !(is_older || context.peers.reachability().is_silent(*node))
-        };
+        let can_scrub = |node: &u64| *node == context.node || !context.peers.reachability().is_silent(*node);
         candidates.map(|(_, node)| *node).find(can_scrub) == Some(context.node)
     }
 

@@ -9,7 +9,6 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use weir_consensus::peer::Peers;
 use weir_meta::{GroupId, MetaState, Replica};
 use weir_proto::raft::LogId;
-use weir_protocol::Feature;
 
 use super::calls::{committed_bounds, leads};
 
@@ -27,8 +26,8 @@ pub(crate) async fn inclusion(peers: &Arc<Peers>, state: &MetaState, group: u64,
     let Some(info) = state.group(GroupId(group)) else {
         return Inclusion::Included;
     };
-    // Term 0 has only what a group begins with. Older programs cannot be asked.
-    if term == 0 || !state.has(Feature::Recovery) {
+    // Term 0 has only what a group begins with.
+    if term == 0 {
         return Inclusion::Included;
     }
     let calls = info

@@ -2,8 +2,10 @@
 
 use weir_budget::Client;
 use weir_protocol::service::WriteOptions;
-use weir_protocol::{CreateFailure, Created, Feature, Precondition, StreamName, WriteError, WriteResult, slot};
-use weir_storage::command::{Command, Create, Operation};
+use weir_protocol::{
+    Append, AppendFailure, Appended, CreateFailure, Created, Precondition, StreamName, WriteResult, slot,
+};
+use weir_storage::command::{self, Command, Create, Operation};
 
 use super::Router;
 
@@ -17,22 +19,27 @@ impl Router {
         precondition: Precondition,
     ) -> impl Future<Output = WriteResult<T, E>> {
         let mut command: Command = operation.into();
-        let supported = match command.precondition_mut() {
+        if let Some(field) = command.precondition_mut() {
             // Even one that always holds is sent, as only then the reply has the stream's incarnation.
-            Some(field) if self.context().has(Feature::Preconditions) => {
-                *field = Some(precondition);
-                Ok(())
-            }
-            Some(_) | None => precondition.require_none(),
-        };
-        let slot = slot::of_name(name.as_str());
-        async move {
-            supported.map_err(WriteError::Unmet)?;
-            O::output(self.reply_to(client, slot, &command).await)
+            *field = Some(precondition);
         }
+        let slot = slot::of_name(name.as_str());
+        async move { O::output(self.reply_to(client, slot, &command).await) }
     }
 
-    /// Proposes a create or a fork. The cluster version must have the features of its options.
+    pub(crate) fn append(
+        &self,
+        client: &Client,
+        name: &StreamName,
+        append: Append,
+        options: WriteOptions,
+    ) -> impl Future<Output = WriteResult<Appended, AppendFailure>> {
+        let mut append = command::Append::new(name.clone(), append);
+        append.is_snapshot = options.is_snapshot;
+        self.write(client, name, append, options.precondition)
+    }
+
+    /// Proposes a create or a fork.
     pub(crate) fn create(
         &self,
         client: &Client,

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use weir_budget::Client;
 use weir_consensus::raft::next_round;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, Feature, StreamFault};
+use weir_protocol::{Consistency, StreamFault};
 use weir_storage::features::retention::{GroupPolicies, PolicyState, Totals};
 
 use super::ops::{self, install};
@@ -27,7 +27,6 @@ pub(crate) struct Copies {
 impl Copies {
     /// Reads the copies of all groups.
     pub(crate) async fn read(router: &Router) -> Result<Self, StreamFault> {
-        router.context().require(Feature::Retention)?;
         let read = |group: Arc<Group>| async move { Ok::<_, StreamFault>((group.id(), ops::policies(&group).await?)) };
         let copies = router.on_all(Client::node(), Consistency::Linearizable, |groups| {
             try_join_all(groups.into_iter().map(read))
@@ -112,9 +111,6 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
     loop {
         sleep_until(due).await;
         due = next_round(HOUSEKEEPING_INTERVAL);
-        if !router.context().has(Feature::Retention) {
-            continue;
-        }
         let Ok(home) = router.control_group(weir_meta::POLICIES_PATH) else {
             continue;
         };

@@ -10,8 +10,7 @@ use weir_protocol::list_filter::merge_by_update;
 use weir_protocol::slot::SLOTS;
 use weir_protocol::usage::MAX_SCANNED_STREAMS;
 use weir_protocol::{
-    Consistency, Feature, HeadFailure, ListFilter, ListPage, ListRequest, StreamFault, StreamName, StreamSummary,
-    Timestamp,
+    Consistency, HeadFailure, ListFilter, ListPage, ListRequest, StreamFault, StreamName, StreamSummary, Timestamp,
 };
 
 use crate::group::Group;
@@ -39,9 +38,6 @@ pub(crate) async fn page(
     consistency: Consistency,
 ) -> Result<Held<ListPage>, StreamFault> {
     let context = router.context();
-    if *filter != ListFilter::All {
-        context.require(Feature::ListFilters)?;
-    }
     let scanned = if matches!(filter, ListFilter::Updated(_)) {
         LISTED_PER_STEP
     } else {
@@ -114,7 +110,6 @@ async fn updated(
     consistency: Consistency,
     concurrency: usize,
 ) -> Result<ListPage, StreamFault> {
-    router.context().require(Feature::OrderByUpdate)?;
     let part = |group: Arc<Group>| async move {
         // Names spread evenly, so a refusal costs about the limit, however many groups there are.
         let slots = router

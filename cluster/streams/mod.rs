@@ -32,7 +32,7 @@ use weir_protocol::reason::FaultReason;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, AppendFailure, Appended, Consistency, Create, CreateFailure, Created, DeleteFailure, Described, Feature,
+    Append, AppendFailure, Appended, Consistency, Create, CreateFailure, Created, DeleteFailure, Described,
     HeadFailure, Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom,
     StreamFault, StreamMetadata, StreamName, TailWatch, TrimFailure, WriteResult,
 };
@@ -91,7 +91,7 @@ impl ClusterStreams {
         }
     }
 
-    /// An append that needs a cluster version, or that a quota may refuse.
+    /// An append that a quota may refuse.
     async fn append_checked(
         &self,
         client: &Client,
@@ -99,23 +99,12 @@ impl ClusterStreams {
         append: Append,
         options: WriteOptions,
     ) -> WriteResult<Appended, AppendFailure> {
-        let context = self.router.context();
-        if options.is_snapshot {
-            context.require(Feature::Snapshots).map_err(AppendFailure::Fault)?;
-        }
-        if options.has_message_lengths {
-            context.require(Feature::MessageLengths).map_err(AppendFailure::Fault)?;
-        }
-        if append.is_keep_alive() {
-            context.require(Feature::WriterTimeouts).map_err(AppendFailure::Fault)?;
-        } else if let Err(refusal) = self.quotas.admit(name, Adds::Bytes).await {
+        if let Err(refusal) = self.quotas.admit(name, Adds::Bytes).await {
             return self
                 .deduplicate_only(client, name, append, options.precondition, refusal)
                 .await;
         }
-        let mut append = command::Append::new(name.clone(), append);
-        append.is_snapshot = options.is_snapshot;
-        self.router.write(client, name, append, options.precondition).await
+        self.router.append(client, name, append, options).await
     }
 
     /// Sends a boundary query to the group of its stream.
@@ -153,19 +142,6 @@ impl ClusterStreams {
         create: Create,
         options: WriteOptions,
     ) -> WriteResult<Created, CreateFailure> {
-        let context = self.router.context();
-        if options.retention.is_limited() {
-            context.require(Feature::Retention).map_err(CreateFailure::from)?;
-        }
-        if options.start_timeout.is_some() {
-            context.require(Feature::StartTimeouts).map_err(CreateFailure::from)?;
-        }
-        if options.writer_timeout.is_some() {
-            context.require(Feature::WriterTimeouts).map_err(CreateFailure::from)?;
-        }
-        if options.has_message_lengths {
-            context.require(Feature::MessageLengths).map_err(CreateFailure::from)?;
-        }
         if options.precondition.incarnation.is_none()
             && let Err(refusal) = self.admit_stream(name).await
         {
@@ -196,13 +172,10 @@ impl ClusterStreams {
         append: Append,
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Appended, AppendFailure>> + Send {
-        let may_exceed_quota = || !append.payload.is_empty() && !self.quotas.admits(name, Adds::Bytes);
-        let needs_version = options.is_snapshot || options.has_message_lengths || append.is_keep_alive();
-        if needs_version || may_exceed_quota() {
+        if !append.payload.is_empty() && !self.quotas.admits(name, Adds::Bytes) {
             return Either::Left(Box::pin(self.append_checked(client, name, append, options)));
         }
-        let append = command::Append::new(name.clone(), append);
-        Either::Right(self.router.write(client, name, append, options.precondition))
+        Either::Right(self.router.append(client, name, append, options))
     }
 
     pub(crate) async fn delete(
@@ -236,8 +209,6 @@ impl ClusterStreams {
             let adds = if may_create { Adds::Stream } else { Adds::Bytes };
             self.quotas.admit(name, adds).await.map_err(CreateFailure::from)?;
         }
-        let context = self.router.context();
-        context.require(Feature::Imports).map_err(CreateFailure::from)?;
         let import = command::Import::new(name.clone(), part);
         self.router.propose(client, name, import).await
     }
@@ -248,7 +219,6 @@ impl ClusterStreams {
         name: &StreamName,
         id: &str,
     ) -> Result<(), CreateFailure> {
-        self.router.context().require(Feature::Imports)?;
         let cancel = command::CancelImport::new(name.clone(), id.to_owned());
         self.router.propose(client, name, cancel).await?
     }

@@ -3,8 +3,8 @@
 use weir_budget::Client;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{
-    Consistency, Feature, HeadFailure, Offset, Precondition, Read, ReadFailure, ReadFrom, StreamName, TrimFailure,
-    Unmet, WriteError, WriteResult,
+    Consistency, HeadFailure, Offset, Precondition, Read, ReadFailure, ReadFrom, StreamName, TrimFailure, Unmet,
+    WriteError, WriteResult,
 };
 use weir_storage::command::Trim;
 
@@ -18,11 +18,6 @@ pub(crate) async fn trim(
     before: ReadFrom,
     precondition: Precondition,
 ) -> WriteResult<Offset, TrimFailure> {
-    streams
-        .router
-        .context()
-        .require(Feature::Retention)
-        .map_err(TrimFailure::from)?;
     let stream = streams
         .head(client, name, Consistency::Linearizable)
         .await

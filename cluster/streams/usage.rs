@@ -7,7 +7,7 @@ use prost::Message as _;
 use weir_budget::{Client, Held};
 use weir_consensus::peer::{Method, Status};
 use weir_protocol::usage::{MAX_SCANNED_STREAMS, PrefixUsage};
-use weir_protocol::{Consistency, Feature, StreamFault};
+use weir_protocol::{Consistency, StreamFault};
 use weir_storage::features::retention::{Totals, Usage, UsageQuery};
 
 use super::ClusterStreams;
@@ -26,7 +26,6 @@ pub(crate) async fn add_up(
     query: &UsageQuery,
     max_streams: u64,
 ) -> Result<Held<Usage>, StreamFault> {
-    router.context().require(Feature::Retention)?;
     let within = |max_bytes| {
         let add_up = move |groups| add_up_groups(client, groups, query.clone(), max_streams, max_bytes);
         router.on_all(client, Consistency::Linearizable, add_up)

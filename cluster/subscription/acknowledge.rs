@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use weir_budget::Held;
-use weir_protocol::{Consistency, Feature, Offset, Read, ReadFailure, ReadFrom, StreamName};
+use weir_protocol::{Consistency, Offset, Read, ReadFailure, ReadFrom, StreamName};
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{
     Ack, Acknowledge, Acknowledgement, Action, Code, Fence, MAX_STREAMS, MAX_WAKE_STREAMS, Now, Refusal, Response,
@@ -50,7 +50,7 @@ impl Service {
             is_callback,
             ack_count: acks.len(),
         };
-        if acks.len() <= MAX_WAKE_STREAMS || !self.has(Feature::IndexedLinks) {
+        if acks.len() <= MAX_WAKE_STREAMS {
             return self.apply_acks(&request, &acks, report.done).await;
         }
         // One command takes a page of acks. All pages are checked first, so that a wrong ack changes nothing.
@@ -118,7 +118,7 @@ impl Service {
         // a backlog there is, and the next claim reads the positions.
         let has_backlog = pending.is_some_and(|pending| pending.streams > (acks.len() + MAX_WAKE_STREAMS) as u64);
         if done && (request.is_callback || !has_backlog) {
-            if subscription.links_apart > 0 && self.has(Feature::IndexedLinks) {
+            if subscription.links_apart > 0 {
                 let active = self.load(request.id, Selection::Active);
                 for (stream, link) in subscription.followed_by(active).await?.links {
                     subscription.links.entry(stream).or_insert(link);

@@ -2,7 +2,6 @@
 
 use ring::hmac;
 use weir_meta::TokenInfo;
-use weir_protocol::Feature;
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{Code, Owner, Refusal, SubscriptionFailure, TokenKey, WakeToken};
 
@@ -28,15 +27,6 @@ impl Service {
             login,
             expires_at,
             ..WakeToken::default()
-        }
-    }
-
-    /// Signs a token in a format that every node can verify.
-    pub(super) fn issue(&self, key: &TokenKey, id: &str, token: &WakeToken) -> String {
-        if self.has(Feature::SubscriptionOptions) {
-            key.issue(id, token)
-        } else {
-            key.sign(&token.fence)
         }
     }
 

@@ -2,7 +2,6 @@
 
 use tokio::time::{sleep, timeout};
 use weir_budget::Held;
-use weir_protocol::Feature;
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{
     Action, Claim, Claimed, Code, Linked, MAX_WAKE_STREAMS, Owner, Refusal, StreamPositions, Subscription,
@@ -78,16 +77,14 @@ impl Service {
         let fence = subscription.wake.as_ref().map(|wake| subscription.fence(wake));
         token.fence = fence
             .ok_or_else(|| Refusal::new(Code::Internal, "the claim succeeded, but the subscription has no wake"))?;
-        let token = self.issue(&token_key, id, &token);
+        let token = token_key.issue(id, &token);
         Ok(memory.map(|()| Claimed { subscription, token }))
     }
 
     /// Adds the links that the response to a claim lacks. The next wake has the pending ones that do not fit into this one.
     fn add_links(&self, claimed: &mut Subscription, complete: Subscription) {
-        let mut room = usize::MAX;
-        if self.has(Feature::IndexedLinks) {
-            room = MAX_WAKE_STREAMS.saturating_sub(claimed.links.values().filter(|link| link.is_pending()).count());
-        }
+        let pending = claimed.links.values().filter(|link| link.is_pending()).count();
+        let mut room = MAX_WAKE_STREAMS.saturating_sub(pending);
         for (stream, link) in complete.links {
             if claimed.links.contains_key(&stream) || (link.is_pending() && room == 0) {
                 continue;
@@ -118,7 +115,7 @@ impl Service {
         loop {
             let stored = self.load(id, Selection::Active).await?;
             let unwatched = stored.links.values().filter(|link| !link.watched);
-            let has_all = unwatched.count() < MIN_FULL_PAGE_LINKS || !self.has(Feature::IndexedLinks);
+            let has_all = unwatched.count() < MIN_FULL_PAGE_LINKS;
             if has_all || stored.wake.is_some() {
                 return Ok(stored);
             }

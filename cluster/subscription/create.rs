@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 use weir_budget::Held;
-use weir_protocol::Feature;
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{
     Action, Command, Config, Create, Created, Owner, StreamPosition, StreamPositions, Subscription, SubscriptionFailure,
@@ -45,9 +44,6 @@ impl Service {
             .is_none_or(|existing| existing.config.webhook_url != config.webhook_url)
         {
             self.check_url(config.webhook_url.as_deref()).await?;
-        }
-        if config.pending_only || config.webhook_headers.is_some() {
-            self.require(Feature::SubscriptionOptions, "pending_only and webhook.headers")?;
         }
         let base_url = self.base_url_to_store(base_url, existing.as_deref());
         // Repeating the create with sufficient permissions resumes a suspended subscription.

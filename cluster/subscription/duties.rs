@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_consensus::raft::rest;
-use weir_protocol::Feature;
 use weir_storage::features::subscriptions;
 
 use super::{Service, counters, ops};
@@ -31,7 +30,7 @@ pub(crate) fn spawn(service: &Arc<Service>, supervisor: &Supervisor) {
         let duty = Duty::every(SUBSCRIPTION_INTERVAL, name).and_on(&router.context().subscription_work);
         let service = Arc::clone(service);
         router.spawn_for_leaders(supervisor, duty, move |group| {
-            if !service.has(Feature::Subscriptions) || !ops::may_have_subscription_work(&group) {
+            if !ops::may_have_subscription_work(&group) {
                 return None;
             }
             Some(Arc::clone(&service).round(group, task))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use weir_budget::Held;
 use weir_proto::entry as pb;
-use weir_protocol::{Consistency, Feature};
+use weir_protocol::Consistency;
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{ListOptions, Page, StreamPosition, Subscription, SubscriptionFailure};
 
@@ -30,9 +30,6 @@ impl Service {
         options: &ListOptions,
     ) -> Result<Held<Page>, SubscriptionFailure> {
         self.check("list")?;
-        if options.linked_to.is_some() {
-            self.require(Feature::SubscriptionOptions, "lists by stream")?;
-        }
         let request = pb::ListRequest {
             prefix: prefix.to_owned(),
             after: after.map(ToOwned::to_owned),
@@ -63,7 +60,7 @@ impl Service {
         let mut all = self.router().context().read_bounded(&self.client, within).await?;
         // An eventual list may find one in a parent that lags, and in its child.
         all.subscriptions.dedup_by(|next, first| next.id == first.id);
-        if options.consistency == Consistency::Linearizable && self.has(Feature::IndexedLinks) {
+        if options.consistency == Consistency::Linearizable {
             self.end_at_cut(&mut all).await?;
         }
         self.describe(&mut all.subscriptions, options.consistency).await;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::time::Instant;
-use weir_protocol::Feature;
 use weir_subscription::{Action, Code, Refusal, Secrets, Seed, SubscriptionFailure, TokenKey};
 
 use super::{Service, ops};
@@ -112,7 +111,7 @@ impl Service {
     /// Publishes a new signing key, which is used once all receivers have had time to fetch it. If one is already
     /// pending, returns that one.
     pub(crate) async fn rotate_key(&self) -> Result<NextKey, SubscriptionFailure> {
-        self.require(Feature::KeyRotation, "signing key rotations")?;
+        self.router().context().standing.require_serving()?;
         self.read_secrets().await?;
         self.command("", Action::RotateKey(Seed::new(random_key()?))).await?;
         let secrets = self.read_secrets().await?;

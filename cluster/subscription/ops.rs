@@ -9,7 +9,7 @@ use prost::Message as _;
 use weir_budget::{Client, Held};
 use weir_consensus::peer::{Method, Status};
 use weir_proto::entry::{self as pb, subscription_request::Selection as PbSelection};
-use weir_protocol::{Consistency, Feature, StreamFault, StreamName};
+use weir_protocol::{Consistency, StreamFault, StreamName};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 pub(super) use weir_storage::features::subscriptions::Selection;
@@ -150,22 +150,21 @@ impl<T> Found<T> {
     }
 }
 
-/// Reads what a request asks for. The flag says whether the group's rules index links.
-type Reader<T> = fn(&dyn Storage, &pb::SubscriptionRequest, bool) -> Result<Found<T>, StorageError>;
+/// Reads what a request asks for.
+type Reader<T> = fn(&dyn Storage, &pb::SubscriptionRequest) -> Result<Found<T>, StorageError>;
 
-fn bounds(request: &pb::SubscriptionRequest, is_indexed: bool) -> Bounds {
+fn bounds(request: &pb::SubscriptionRequest) -> Bounds {
     let max_bytes = if request.max_bytes == 0 {
         u64::MAX
     } else {
         request.max_bytes
     };
-    Bounds::new(is_indexed, max_bytes)
+    Bounds::new(true, max_bytes)
 }
 
 fn read_subscription(
     storage: &dyn Storage,
     request: &pb::SubscriptionRequest,
-    is_indexed: bool,
 ) -> Result<Found<Subscription>, StorageError> {
     let selection = match &request.selection {
         Some(PbSelection::OnlyHead(_)) => Selection::Head,
@@ -175,7 +174,7 @@ fn read_subscription(
         None if request.streams.is_empty() => Selection::All,
         None | Some(PbSelection::OnlyNamed(_)) => Selection::Named(request.streams.clone()),
     };
-    subscriptions::select(storage, &request.id, &selection, bounds(request, is_indexed)).map(Found::of)
+    subscriptions::select(storage, &request.id, &selection, bounds(request)).map(Found::of)
 }
 
 fn request_for(id: &str, selection: &Selection) -> pb::SubscriptionRequest {
@@ -202,11 +201,7 @@ fn request_for(id: &str, selection: &Selection) -> pb::SubscriptionRequest {
     request
 }
 
-fn read_page(
-    storage: &dyn Storage,
-    request: &pb::SubscriptionRequest,
-    is_indexed: bool,
-) -> Result<Found<Page>, StorageError> {
+fn read_page(storage: &dyn Storage, request: &pb::SubscriptionRequest) -> Result<Found<Page>, StorageError> {
     let Some(list) = &request.list else {
         return Ok(None.into());
     };
@@ -215,22 +210,21 @@ fn read_page(
     filter.after = list.after.as_deref();
     filter.linked_to = request.linked_to.as_deref();
     let limit = usize::try_from(list.limit).unwrap_or(usize::MAX);
-    subscriptions::select_page(storage, filter, limit, bounds(request, is_indexed)).map(Found::of)
+    subscriptions::select_page(storage, filter, limit, bounds(request)).map(Found::of)
 }
 
-fn read_count(storage: &dyn Storage, request: &pb::SubscriptionRequest, _: bool) -> Result<Found<u64>, StorageError> {
+fn read_count(storage: &dyn Storage, request: &pb::SubscriptionRequest) -> Result<Found<u64>, StorageError> {
     let count = subscriptions::count_below(storage, request.count_below(), request.count_limit)?;
     Ok(Some(count).into())
 }
 
-fn read_secrets(storage: &dyn Storage, _: &pb::SubscriptionRequest, _: bool) -> Result<Found<Secrets>, StorageError> {
+fn read_secrets(storage: &dyn Storage, _: &pb::SubscriptionRequest) -> Result<Found<Secrets>, StorageError> {
     subscriptions::secrets(storage).map(Found::from)
 }
 
 fn read_notifications(
     storage: &dyn Storage,
     request: &pb::SubscriptionRequest,
-    _: bool,
 ) -> Result<Found<Notifications>, StorageError> {
     subscriptions::notes_for(storage, &request.id).map(Found::from)
 }
@@ -238,14 +232,13 @@ fn read_notifications(
 fn read_for_peer(
     storage: &dyn Storage,
     request: &pb::SubscriptionRequest,
-    is_indexed: bool,
 ) -> Result<pb::SubscriptionReply, StorageError> {
     match &request.list {
-        Some(_) => read_page(storage, request, is_indexed).map(Found::encode),
-        None if request.secrets => read_secrets(storage, request, is_indexed).map(Found::encode),
-        None if request.notes => read_notifications(storage, request, is_indexed).map(Found::encode),
-        None if request.count_below.is_some() => read_count(storage, request, is_indexed).map(Found::encode),
-        None => read_subscription(storage, request, is_indexed).map(Found::encode),
+        Some(_) => read_page(storage, request).map(Found::encode),
+        None if request.secrets => read_secrets(storage, request).map(Found::encode),
+        None if request.notes => read_notifications(storage, request).map(Found::encode),
+        None if request.count_below.is_some() => read_count(storage, request).map(Found::encode),
+        None => read_subscription(storage, request).map(Found::encode),
     }
 }
 
@@ -258,10 +251,9 @@ async fn read<T: prost::Message + Default + 'static>(
     reader: Reader<T>,
 ) -> Result<Found<T>, StreamFault> {
     let scope = scope(&request);
-    let is_indexed = group.host.rules().has(Feature::IndexedLinks);
     let request = Arc::new(request);
     let local_request = Arc::clone(&request);
-    let local = move |storage: &dyn Storage| reader(storage, &local_request, is_indexed);
+    let local = move |storage: &dyn Storage| reader(storage, &local_request);
     if consistency == Consistency::Eventual {
         let guarded = move |storage: &dyn Storage| Ok(scope.guard(storage, || Ok(local(storage)?)));
         return group.host.read_store(guarded).await?;
@@ -398,12 +390,9 @@ pub(super) async fn ids(group: &Group, after: Option<&String>) -> Result<Vec<Str
 
 pub(crate) async fn serve_subscription(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
     let request = pb::SubscriptionRequest::decode(body)?;
-    let is_indexed = group.host.rules().has(Feature::IndexedLinks);
     let reply = group
         .reader
-        .read_in(scope(&request), move |storage, _| {
-            read_for_peer(storage, &request, is_indexed)
-        })
+        .read_in(scope(&request), move |storage, _| read_for_peer(storage, &request))
         .await;
     let steady = group.host.now().steady.as_millis();
     Ok(plain_reply(

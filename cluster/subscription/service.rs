@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use weir_budget::{Client, Held};
 use weir_meta::MetaState;
-use weir_protocol::{Consistency, Feature, StreamName, Timestamp};
+use weir_protocol::{Consistency, StreamName, Timestamp};
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::api::SubscriptionApi;
 use weir_subscription::{
@@ -153,30 +153,9 @@ impl Service {
         self.transport.get()
     }
 
-    pub(super) fn has(&self, feature: Feature) -> bool {
-        self.router().context().has(feature)
-    }
-
-    /// Refuses `what` unless the node serves clients, and the cluster version in force has the feature.
-    pub(super) fn require(&self, feature: Feature, what: &str) -> Result<(), SubscriptionFailure> {
-        self.router().context().standing.require_serving()?;
-        if self.has(feature) {
-            return Ok(());
-        }
-        let needed = feature.version();
-        let running = self.router().context().versions.running();
-        let text = format!(
-            "{what} need cluster version {needed}, but this cluster has version {running}; upgrade all nodes first"
-        );
-        Err(Refusal::new(Code::NotSupported, text).into())
-    }
-
-    /// Refuses an id that is invalid, or that the cluster version in force does not support.
+    /// Refuses an invalid id, and any request while the node serves no clients.
     pub(super) fn check(&self, id: &str) -> Result<(), SubscriptionFailure> {
-        self.require(Feature::Subscriptions, "subscriptions")?;
-        if weir_subscription::Root::of_id(id).is_some() {
-            self.require(Feature::SubscriptionRoots, "subscriptions below stream_roots")?;
-        }
+        self.router().context().standing.require_serving()?;
         if id.is_empty() || id.len() > MAX_ID_BYTES || id.chars().any(char::is_control) {
             Err(Refusal::new(
                 Code::InvalidRequest,

@@ -1,7 +1,6 @@
 //! Changes how a subscription's wakes are delivered.
 
 use weir_budget::Held;
-use weir_protocol::Feature;
 use weir_subscription::{Action, Subscription, SubscriptionFailure, Update};
 
 use super::Service;
@@ -9,7 +8,6 @@ use super::Service;
 impl Service {
     pub(super) async fn update(&self, id: &str, update: Update) -> Result<Held<Subscription>, SubscriptionFailure> {
         self.check(id)?;
-        self.require(Feature::SubscriptionOptions, "updates of subscriptions")?;
         self.check_url(update.webhook_url.as_deref()).await?;
         self.command(id, Action::Update(update)).await?;
         self.get(id).await

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use weir_protocol::{Consistency, Feature};
+use weir_protocol::Consistency;
 use weir_storage::features::subscriptions::{Queue, QueueEntry, REPAIR_ID, Selection};
 use weir_subscription::{Action, Code, Nothing, Subscription, SubscriptionFailure};
 
@@ -57,7 +57,6 @@ impl Service {
             return self.propose(group, "", Action::Repair(Nothing {})).await.map(drop);
         }
         let load = |selection| ops::subscription(&self.client, group, id, selection, Consistency::Eventual);
-        let is_indexed = group.host.rules().has(Feature::IndexedLinks);
         // This works off links that wait for no watch, such as those of a deleted subscription.
         let work_off = async || match self.propose(group, id, Action::Expire(Nothing {})).await {
             // That is progress, so the next page needs no backoff.
@@ -65,11 +64,11 @@ impl Service {
             result => result.map(drop),
         };
         let Some(mut subscription) = load(Selection::Unwatched).await? else {
-            return if is_indexed { work_off().await } else { Ok(()) };
+            return work_off().await;
         };
         let mut duties = subscription.duties(now);
         let is_retry = duties.event && subscription.wake.as_ref().is_some_and(|wake| wake.deliveries > 0);
-        if is_indexed && (duties.expires || is_retry) {
+        if duties.expires || is_retry {
             drop(subscription);
             let Some(active) = load(Selection::Active).await? else {
                 return Ok(());
@@ -90,7 +89,7 @@ impl Service {
         let has_watches = !duties.watches.is_empty();
         let batch = duties.watches.into_iter().take(WATCHES_PER_ROUND).collect();
         let mut watched = self.watch(&subscription, batch).await;
-        if is_indexed && *due_at == 0 && (!has_watches || watched.is_err()) {
+        if *due_at == 0 && (!has_watches || watched.is_err()) {
             watched = watched.and(work_off().await);
         }
         let announced = match &subscription.wake {

@@ -1,7 +1,6 @@
 //! Sets and removes watches in the groups of streams.
 
 use futures_util::{StreamExt as _, stream};
-use weir_protocol::Feature;
 use weir_subscription::{
     Action, Notification, Response, StreamPosition, Subscription, SubscriptionFailure, Watched, Watcher, Watching,
 };
@@ -51,11 +50,7 @@ impl Service {
             moved: moved.into_iter().collect(),
         };
         let unlinks = subscription.unlinks;
-        let action = if self.has(Feature::SubscriptionOptions) {
-            Action::Watched(Watched { watching, unlinks })
-        } else {
-            Action::Watching(watching)
-        };
+        let action = Action::Watched(Watched { watching, unlinks });
         let recorded = self.command(&subscription.id, action).await;
         if recorded.as_ref().is_err_and(is_gone) {
             self.unwatch(subscription, set).await;

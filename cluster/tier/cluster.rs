@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use weir_meta::{Command, MetaState};
+use weir_protocol::StreamFault;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Feature, StreamFault};
 
 use crate::control::{Commands, Survey};
 use crate::lease::Leases;
@@ -42,10 +42,6 @@ impl Cluster {
 
     /// The meta group's state with all that was decided about splits and markers before the call.
     pub(super) async fn current_state(&self) -> Result<Arc<MetaState>, StreamFault> {
-        let state = Arc::clone(&self.states.borrow());
-        if !state.has(Feature::Splits) {
-            return Ok(state);
-        }
         // This changes nothing, as no split has the id 0.
         self.run(Command::FinishSplit { id: 0 }).await
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use weir_budget::Client;
+use weir_protocol::StreamFault;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Feature, StreamFault};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, Command, ObjectId};
@@ -26,7 +26,6 @@ pub(super) fn read_facts(store: &dyn Storage, now_ms: u64) -> Result<GroupFacts,
     let state = tier::state(store)?;
     let ownership = store.ownership();
     Ok(GroupFacts {
-        records_uploads: store.rules()?.has(Feature::BucketOwner),
         is_child: ownership.parent != 0,
         now_ms,
         state,
@@ -123,7 +122,7 @@ impl GroupTier {
 
     /// [`Self::missing`], until this process has once seen all of the group's objects. A listing per delete would cost too much.
     async fn missing_at_start(&self) -> Result<BTreeSet<ObjectId>, TierError> {
-        if !self.has_bucket_state() || self.tier.listed_groups.lock().contains(&self.id()) {
+        if self.tier.listed_groups.lock().contains(&self.id()) {
             return Ok(BTreeSet::new());
         }
         let missing = self.missing().await?;

@@ -9,8 +9,8 @@ use weir_budget::{Client, Cost, compute};
 use weir_mutant::Mutant;
 use weir_proto::control::tier_report::Disk;
 use weir_proto::meta::Claim;
+use weir_protocol::StreamFault;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Feature, StreamFault};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, BucketState, Command, Object, ObjectId, Pack, State, Update};
@@ -62,11 +62,6 @@ where
 impl GroupTier {
     pub(super) fn id(&self) -> u64 {
         self.group.id()
-    }
-
-    /// Whether the group has switched to the rules that record its bucket's location and losses.
-    pub(super) fn has_bucket_state(&self) -> bool {
-        self.group.host.rules().has(Feature::BucketState)
     }
 
     pub(super) fn cluster(&self) -> Result<&Cluster, StreamFault> {
@@ -157,11 +152,7 @@ impl GroupTier {
             epoch: self.state().await?.epoch,
             random: self.tier.next_upload(),
         };
-        Ok(if self.has_bucket_state() {
-            Pack::with_index(id, payload_bytes)
-        } else {
-            Pack::new(id, payload_bytes)
-        })
+        Ok(Pack::with_index(id, payload_bytes))
     }
 
     /// Stores an object, reads it back, publishes it, and returns its size. Fails if the log refuses it, as after a fence.
@@ -177,23 +168,13 @@ impl GroupTier {
             checksum: publish.checksum,
             ..Object::default()
         };
-        if self.group.host.rules().has(Feature::BucketOwner) {
-            self.update(|update| update.begin_upload = Some(id.random)).await?;
-        }
+        self.update(|update| update.begin_upload = Some(id.random)).await?;
         let stored = self.put_and_verify(object, data).await;
         weir_mutant::instead(Mutant::DropBeforePublishing, stored, || Ok(()))?;
-        if self.has_bucket_state() {
-            // Nodes on another server may have taken over meanwhile.
-            self.require_bucket(Claim::NoClaim).await?;
-            self.tier.note_upload();
-            self.update(|update| update.publish = Some(publish)).await?;
-        } else {
-            let command = Command {
-                publish: Some(publish),
-                ..Command::default()
-            };
-            self.group.writer.propose(Client::node(), command).await?;
-        }
+        // Nodes on another server may have taken over meanwhile.
+        self.require_bucket(Claim::NoClaim).await?;
+        self.tier.note_upload();
+        self.update(|update| update.publish = Some(publish)).await?;
         let published = self
             .group
             .reader
@@ -223,9 +204,7 @@ impl GroupTier {
             self.require_location().await?;
             repeat_if_interrupted(|| self.repack_damaged()).await?;
         }
-        if self.has_bucket_state() {
-            self.evacuate(&|_| {}).await?.require_complete()?;
-        }
+        self.evacuate(&|_| {}).await?.require_complete()?;
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weir_proto::control::tier_report::Disk;
-use weir_protocol::{Consistency, Feature};
+use weir_protocol::Consistency;
 
 use super::plan::upload::{LastScan, SCANS_PER_AGE, is_scan_due, next_age};
 use super::{Cluster, GroupTier, Tier, TierError, monitor, owner};
@@ -50,21 +50,13 @@ pub(crate) fn spawn(
     let duty = Duty::every(HOUSEKEEPING_INTERVAL, "tier");
     let leading = Arc::clone(tier);
     router.spawn_for_leaders(supervisor, duty, move |group| {
-        Some(Leader::new(supported(&leading, group)?, &leases).run())
+        Some(Leader::new(leading.of(group)?, &leases).run())
     });
     let duty = Duty::every(HOUSEKEEPING_INTERVAL, "tier-scrub");
     let scrubbing = Arc::clone(tier);
     router.spawn_for_leaders(supervisor, duty, move |group| {
-        Some(supported(&scrubbing, group)?.scrub_while_leading())
+        Some(scrubbing.of(group)?.scrub_while_leading())
     });
-}
-
-/// A group's tier, once its rules have one.
-fn supported(tier: &Tier, group: Arc<Group>) -> Option<GroupTier> {
-    if !group.host.rules().has(Feature::ColdTier) {
-        return None;
-    }
-    tier.of(group)
 }
 
 pub(super) struct Leader {

@@ -189,9 +189,6 @@ impl GroupTier {
         if is_recorded(&self.states().await?) {
             return Ok(());
         }
-        if !self.has_bucket_state() {
-            return self.require_bucket(Claim::NoClaim).await;
-        }
         let current = self.group.reader.read_after_barrier(states).await?;
         if is_recorded(&current) {
             return Ok(());

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
+use weir_protocol::StreamFault;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Feature, StreamFault};
 use weir_storage::features::tier::{self, BoundaryQuery, LocalBoundary};
 
 use crate::codec::Malformed;
@@ -19,7 +19,7 @@ pub(crate) async fn local_boundary(
     query: &BoundaryQuery,
 ) -> Result<LocalBoundary, StreamFault> {
     match local_boundary_here(group, query.clone()).await {
-        Err(fault) if FaultReason::NotServing.caused(&fault) && group.context().has(Feature::RemoteBoundaries) => {
+        Err(fault) if FaultReason::NotServing.caused(&fault) => {
             group
                 .remote
                 .ask(client, Method::LocalBoundary, query, READ_TIMEOUT)

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
 use weir_meta::MetaState;
-use weir_protocol::{Feature, StreamFault};
+use weir_protocol::StreamFault;
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, ObjectId};
@@ -72,7 +72,7 @@ impl GroupTier {
     pub(crate) async fn sweep_all(&self) -> Result<u64, TierError> {
         // Without objects, nothing else shows that this is the right bucket. A group may have orphans all the same, such as the
         // copies that its split did not need.
-        if self.has_bucket_state() && self.state().await?.objects == 0 {
+        if self.state().await?.objects == 0 {
             self.tier.require_cluster_url().await?;
             self.require_one_server().await?;
         }
@@ -105,7 +105,7 @@ impl GroupTier {
             (dispositions, facts) = self.judge(ids).await?;
         }
         let orphans = select(&dispositions, Disposition::Delete);
-        if !orphans.is_empty() && self.has_bucket_state() {
+        if !orphans.is_empty() {
             self.add_losses(&mut facts).await?;
         }
         for id in &orphans {
@@ -153,7 +153,7 @@ impl GroupTier {
             lineage: self.state().await?.lineage(),
             groups: state.groups().len() as u64,
             has_planned_split: state.reserved().next().is_some(),
-            aborted_child: state.has(Feature::BucketOwner).then(|| state.splits().aborted_child),
+            aborted_child: state.splits().aborted_child,
             are_groups_intact: true,
         };
         Ok((facts, state))
@@ -179,9 +179,6 @@ impl GroupTier {
 
     /// Deletes the orphans beyond the last group's folder. Fails during a split, and while they may have a last copy.
     pub(super) async fn sweep_unowned(&self) -> Result<(), TierError> {
-        if !self.cluster()?.states.borrow().has(Feature::Splits) {
-            return Ok(());
-        }
         // For the folders after the next one, the last group's listing is enough.
         let mut orphans = self.list_unowned(self.is_last()).await?;
         if orphans.is_empty() {

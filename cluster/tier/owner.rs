@@ -13,8 +13,8 @@ use weir_bucket::{BucketError, WRITE_INTERVAL};
 use weir_consensus::raft::rest;
 use weir_meta::Command;
 use weir_proto::meta::{Claim, Marker, Markers};
+use weir_protocol::StreamFault;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Feature, StreamFault};
 
 use super::location::RELOCATE;
 use super::plan::owner::{self as plan, Evidence, Finding, Flag, Stored, last_number};
@@ -136,7 +136,7 @@ pub(super) async fn watch_marker((tier, manager): (Arc<Tier>, Arc<ReplicaManager
         rest(MIN_INTERVAL).await;
         let (reports, _) = tier.reports();
         let groups = newest_tiers(reports.values());
-        if context.standing.is_idle() || !context.has(Feature::BucketState) {
+        if context.standing.is_idle() {
             continue;
         }
         let has_objects = groups.values().any(|group| group.objects > 0);
@@ -226,7 +226,7 @@ impl Tier {
     /// Fails unless objects may be deleted now.
     pub(super) async fn require_sole_owner(&self, context: &NodeContext) -> Result<(), TierError> {
         let checked = self.check_marker(context, Claim::NoClaim, None).await;
-        let Some(allowed_at) = self.deletes_allowed_at(context) else {
+        let Some(allowed_at) = self.deletes_allowed_at() else {
             return checked;
         };
         // A bucket that is over its quota takes no marker, and only deletes can help it.
@@ -243,7 +243,7 @@ impl Tier {
     pub(super) async fn await_sole_owner(&self, context: &NodeContext) -> Result<(), TierError> {
         match self.require_sole_owner(context).await {
             Err(error) if error.is_unannounced() => {
-                sleep_until(self.deletes_allowed_at(context).unwrap_or_else(Instant::now)).await;
+                sleep_until(self.deletes_allowed_at().unwrap_or_else(Instant::now)).await;
                 self.require_sole_owner(context).await
             }
             checked => checked,
@@ -252,11 +252,8 @@ impl Tier {
 
     /// A running copy reads the marker within one interval, and has objected after another. Its interval may be longer than this
     /// node's, but was recorded before the two parted.
-    fn deletes_allowed_at(&self, context: &NodeContext) -> Option<Instant> {
+    fn deletes_allowed_at(&self) -> Option<Instant> {
         let announced_at = self.owner.state().past().announced_at?;
-        if !context.has(Feature::BucketOwner) {
-            return Some(announced_at);
-        }
         let recorded = Duration::from_millis(self.markers().ok()?.longest_interval_ms.into());
         let wait = self.options.as_ref().and_then(|options| options.wait_for_copies);
         Some(announced_at + wait.unwrap_or(self.marker_interval().max(recorded) * 2))
@@ -264,9 +261,6 @@ impl Tier {
 
     /// Which other nodes have this node's bucket. Fails unless that works.
     pub(super) async fn compare_server(&self, context: &NodeContext) -> Result<Readers, TierError> {
-        if !context.has(Feature::BucketOwner) {
-            return self.nonce_readers(context).await;
-        }
         self.client.with_nonce(context.node, |_| async {}).await?;
         let mut attempt = 1;
         loop {
@@ -298,9 +292,6 @@ impl Tier {
 
     async fn read_marker(&self) -> Result<(Option<Stored>, Finding), TierError> {
         let cluster = self.cluster()?;
-        if !cluster.states.borrow().has(Feature::BucketOwner) {
-            return Ok((None, Finding::Unmarked));
-        }
         let confirmed = self.markers()?.confirmed;
         let stored = self.client.get_marker().await?;
         let mut finding = plan::finding(stored, confirmed, &self.markers()?);
@@ -335,11 +326,10 @@ impl Tier {
         let confirmed = confirmed_number(&markers);
         let is_accepted = self.owner.state().accepts(confirmed);
         match finding {
-            Finding::Unmarked if is_accepted && !context.has(Feature::BucketOwner) => return Ok(()),
             Finding::Current(marker) if marker.number > newer_than && markers.claim() == Claim::NoClaim => {
                 if markers.confirmed == Some(marker) {
                     self.owner.accept(confirmed);
-                } else if !is_accepted {
+                } else if let Some(stored) = stored.filter(|_| !is_accepted) {
                     self.confirm(context, stored).await?;
                 }
                 return Ok(());
@@ -355,14 +345,11 @@ impl Tier {
         }
         self.require_shared_url().await?;
         self.require_evidence(finding, claim.max(markers.claim())).await?;
-        if !context.has(Feature::BucketOwner) {
-            return self.confirm(context, None).await;
-        }
         let written = self.renew_marker(stored).await;
         if matches!(written, Err(TierError::Bucket(_))) {
             self.owner.step(Event::Announce);
         }
-        self.confirm(context, Some(written?)).await
+        self.confirm(context, written?).await
     }
 
     /// Fails unless the marker, a claim or the objects show that the bucket is this cluster's.
@@ -440,18 +427,11 @@ impl Tier {
     }
 
     /// Accepts the bucket if enough nodes read its marker.
-    async fn confirm(&self, context: &NodeContext, stored: Option<Stored>) -> Result<(), TierError> {
-        let readers = match stored {
-            Some(_) => self.marker_readers(context, stored).await?,
-            None if context.has(Feature::BucketState) => self.nonce_readers(context).await?,
-            None => Readers::default(),
-        };
+    async fn confirm(&self, context: &NodeContext, stored: Stored) -> Result<(), TierError> {
+        let readers = self.marker_readers(context, Some(stored)).await?;
         self.require_readers(context, readers).await?;
-        let marker = stored.map(|stored| stored.marker);
-        if let Some(marker) = marker {
-            self.cluster()?.run(Command::ConfirmMarker(marker)).await?;
-        }
-        self.owner.accept(marker.map_or(0, |marker| marker.number));
+        self.cluster()?.run(Command::ConfirmMarker(stored.marker)).await?;
+        self.owner.accept(stored.marker.number);
         Ok(())
     }
 

@@ -118,13 +118,7 @@ impl Tier {
         Ok(readers)
     }
 
-    /// Stores a nonce, and asks the other nodes to read it.
-    pub(super) async fn nonce_readers(&self, context: &NodeContext) -> Result<Readers, TierError> {
-        let ask = |nonce| self.readers(context, context.node, nonce);
-        Ok(self.client.with_nonce(context.node, ask).await?)
-    }
-
-    /// As [`Self::nonce_readers`], for a bucket in which no object can be replaced. The nonce gets a new key, and stays.
+    /// Asks the other nodes to read a nonce, in a bucket whose marker cannot be replaced. The nonce gets a new key, and stays.
     pub(super) async fn new_key_readers(&self, context: &NodeContext) -> Result<Readers, TierError> {
         // No node has such an id.
         let key = super::random() | (1 << 63);

@@ -82,11 +82,8 @@ impl GroupTier {
         Ok(waiter.check(self.id(), &lease).is_ok())
     }
 
-    /// The blocks of a page of streams that trims have freed in part. Earlier rules take only whole blocks.
+    /// The blocks of a page of streams that trims have freed in part.
     async fn cuts_after(&self, after: Option<StreamName>) -> Result<Vec<Cut>, StreamFault> {
-        if !self.has_bucket_state() {
-            return Ok(Vec::new());
-        }
         let page = self
             .group
             .host

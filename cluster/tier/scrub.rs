@@ -82,9 +82,7 @@ impl GroupTier {
         suspects.extend(inventory.returned());
         suspects.extend(self.bucket_state().await?.suspects);
         let damage = damage_of(self.verify_loss(suspects.into_iter().collect()).await)?;
-        if self.has_bucket_state() {
-            self.count_foreign(inventory.listed).await?;
-        }
+        self.count_foreign(inventory.listed).await?;
         match damage {
             Some(damage) => Err(damage),
             None => Ok(()),
@@ -128,9 +126,7 @@ impl GroupTier {
             return Err(damage);
         }
         // A bucket that refuses the nonce is reported, and is no less intact.
-        if self.has_bucket_state()
-            && let Ok(readers) = self.tier.compare_server(self.group.context()).await
-        {
+        if let Ok(readers) = self.tier.compare_server(self.group.context()).await {
             readers.require_one_server()?;
         }
         Ok(())
@@ -204,12 +200,6 @@ impl GroupTier {
             None => LastComparison::Never,
             Some(at) if began < at => LastComparison::Recent,
             Some(_) => LastComparison::Old,
-        };
-        // Earlier rules cannot record the progress.
-        let interval = if self.has_bucket_state() {
-            interval
-        } else {
-            Duration::ZERO
         };
         let round = next_round(
             &state,

@@ -14,7 +14,7 @@ use weir_storage::features::tier::{self, Extent, ObjectId, TIERED};
 
 use super::client::CONFIRMATIONS;
 use super::group::PER_COMMAND;
-use super::plan::loss::{self as plan, Corrections, Facts, LossAction, Read, Suspect, SuspectChanges};
+use super::plan::loss::{self as plan, Corrections, LossAction, Read, Suspect, SuspectChanges};
 use super::plan::ownership::Problem;
 use super::restore_blocks::Catalog;
 use super::{CONCURRENT_OBJECTS, GroupTier, TierError};
@@ -186,16 +186,13 @@ impl GroupTier {
                 suspects = self.read_all(suspects, Suspect::has_new_damage).await;
             }
         }
-        let facts = Facts {
-            can_record: self.has_bucket_state(),
-            is_bucket_confirmed: unconfirmed_nodes.is_empty(),
-        };
+        let is_bucket_confirmed = unconfirmed_nodes.is_empty();
         let (decided, undecided): (Vec<_>, Vec<_>) = suspects
             .into_iter()
-            .partition(|suspect| plan::action(suspect, facts) == LossAction::Record);
+            .partition(|suspect| plan::action(suspect, is_bucket_confirmed) == LossAction::Record);
         self.record(plan::corrections(&decided), catalog).await?;
         self.record_suspects(batch, &undecided).await?;
-        self.report(undecided, facts, &unconfirmed_nodes).await
+        self.report(undecided, &unconfirmed_nodes).await
     }
 
     async fn suspects(&self, ids: Vec<ObjectId>) -> Result<Vec<Suspect>, StreamFault> {
@@ -238,10 +235,6 @@ impl GroupTier {
 
     /// Checks the bucket, and returns the nodes that are not known to have the same one. They may have the suspects intact.
     async fn confirm_bucket(&self, suspects: &[Suspect]) -> Result<Vec<u64>, TierError> {
-        if !self.has_bucket_state() {
-            self.require_working_bucket().await?;
-            return Ok(Vec::new());
-        }
         let context = self.group.context();
         let readers = self.tier.compare_server(context).await?;
         let damaged = ids_of(suspects.iter().filter(|suspect| suspect.has_new_damage()));
@@ -275,7 +268,7 @@ impl GroupTier {
     async fn record_suspects(&self, verified: &[ObjectId], undecided: &[Suspect]) -> Result<(), StreamFault> {
         let listed = self.bucket_state().await?.suspects;
         let changes = plan::suspect_changes(&listed, verified, undecided);
-        if !self.has_bucket_state() || changes == SuspectChanges::default() {
+        if changes == SuspectChanges::default() {
             return Ok(());
         }
         self.update(|update| {
@@ -287,12 +280,7 @@ impl GroupTier {
     }
 
     /// Reports one of the objects that cannot be read, on this node only, and returns the text.
-    async fn report(
-        &self,
-        mut suspects: Vec<Suspect>,
-        facts: Facts,
-        unconfirmed_nodes: &[u64],
-    ) -> Result<Option<String>, TierError> {
+    async fn report(&self, mut suspects: Vec<Suspect>, unconfirmed_nodes: &[u64]) -> Result<Option<String>, TierError> {
         suspects.retain(Suspect::has_new_damage);
         if suspects.is_empty() {
             return Ok(None);
@@ -309,7 +297,8 @@ impl GroupTier {
         suspects.retain(|suspect| live.contains(&suspect.object.id));
 
         let client = &self.tier.client;
-        let is_unconfirmed = |suspect: &&Suspect| plan::action(suspect, facts) == LossAction::Unconfirmed;
+        let is_unconfirmed =
+            |suspect: &&Suspect| plan::action(suspect, unconfirmed_nodes.is_empty()) == LossAction::Unconfirmed;
         let unconfirmed = ids_of(suspects.iter().filter(is_unconfirmed));
         if let Some(first) = unconfirmed.first() {
             let text = format!(

@@ -17,8 +17,6 @@ pub struct WriteOptions {
     pub writer_timeout: Option<u64>,
     /// Extends [`Self::writer_timeout`] to this many seconds until the first append or keep-alive. Alone, it has no effect.
     pub start_timeout: Option<u64>,
-    /// Whether the request has `Weir-Message-Lengths`, which older nodes would ignore.
-    pub has_message_lengths: bool,
 }
 
 impl From<Precondition> for WriteOptions {

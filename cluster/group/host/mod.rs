@@ -32,7 +32,6 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch as signal;
-use weir_storage::RulesVersion;
 
 use self::replica::{LocalReplica, Offline};
 use crate::group::context::NodeContext;
@@ -67,14 +66,6 @@ impl Host {
     pub(crate) fn leads(&self) -> bool {
         let is_leader = |local: Arc<LocalReplica>| local.replica.observer.is_leader() && local.has_switched();
         !self.context.standing.is_idle() && self.local().is_some_and(is_leader)
-    }
-
-    /// The rules that the local replica has switched to.
-    pub(crate) fn rules(&self) -> RulesVersion {
-        let rules = self
-            .local()
-            .and_then(|local| RulesVersion::new(local.machine.rules()).ok());
-        rules.unwrap_or_default()
     }
 
     /// The index of the last entry that the local replica has applied.

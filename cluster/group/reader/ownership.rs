@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::{Consistency, Feature, StreamFault};
+use weir_protocol::{Consistency, StreamFault};
 use weir_storage::contract::Storage;
 use weir_storage::features::split::Ownership;
 use weir_storage::{Moment, StorageError};
@@ -40,9 +40,6 @@ impl Reader {
         table_version: u64,
         consistency: Consistency,
     ) -> Result<(), StreamFault> {
-        if !self.host.context.has(Feature::Splits) && !self.host.rules().has(Feature::Splits) {
-            return Ok(());
-        }
         let result = self.ownership(consistency).await;
         let remote = |_| self.remote.ask(client, Method::Ownership, &(), READ_TIMEOUT);
         self.with_failover(result, consistency, remote)

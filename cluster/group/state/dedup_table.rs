@@ -171,12 +171,6 @@ impl DedupTable {
         }
     }
 
-    /// Whether any result has users' text.
-    pub(crate) fn has_user_text(&self) -> bool {
-        let results = self.sessions.values().flat_map(|session| &session.results);
-        results.filter_map(|(_, reply)| reply.as_ref()).any(has_user_text)
-    }
-
     /// Encodes the table. The `pending` proposals, given by client and request id, are included as applied with a lost
     /// result.
     pub(crate) fn sessions_to_pb(
@@ -329,9 +323,7 @@ mod tests {
         };
         let mut dedup_table = replay(&[(1000, 1, 1, 1)], 1);
         dedup_table.record_result(1, 2, mismatch("text/plain"));
-        assert!(!dedup_table.has_user_text());
         dedup_table.record_result(1, 3, mismatch("text/x-erika"));
-        assert!(dedup_table.has_user_text());
         for (version, third) in [(6, Lookup::Answered(mismatch("text/x-erika"))), (7, Lookup::Forgotten)] {
             let rules = RulesVersion::new(version).unwrap();
             let stored = dedup_table.sessions_to_pb([], rules);

@@ -53,7 +53,7 @@ fn entry(id: u64, text: &'static str) -> LogEntry {
         at: 1000,
         proposals: vec![pb::Proposal {
             id,
-            ..proposal_to_pb(&command, weir_storage::RulesVersion::NEWEST)
+            ..proposal_to_pb(&command)
         }],
         ..pb::Batch::default()
     };

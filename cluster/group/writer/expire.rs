@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_budget::Client;
-use weir_protocol::{Feature, Timestamp};
+use weir_protocol::Timestamp;
 use weir_storage::command::Expire;
 use weir_storage::features::{retention, subscriptions};
 use weir_storage::{Expired, Moment};
@@ -49,9 +49,7 @@ async fn expire(writer: &Writer, local: &LocalReplica) {
         settled: wall,
     };
     // Writers could not renew their timeouts during an outage. They get the time to return.
-    if writer.host.rules().has(Feature::WriterTimeouts)
-        && local.availability.since(writer.host.lacks_majority()) < WRITERS_RETURN_TIME
-    {
+    if local.availability.since(writer.host.lacks_majority()) < WRITERS_RETURN_TIME {
         cutoff.steady = Timestamp::default();
     }
     let unlogged = local.unlogged(&writer.host.context.time);
@@ -61,10 +59,10 @@ async fn expire(writer: &Writer, local: &LocalReplica) {
         writer.log_steady().await;
     }
     let limit = EXPIRED_PER_COMMAND;
-    let mut due_by = cutoff;
-    if writer.host.rules().has(Feature::ExpiryByLife) {
-        due_by.wall = minus_grace(now.wall);
-    }
+    let due_by = Moment {
+        wall: minus_grace(now.wall),
+        ..cutoff
+    };
     // An idle group must not write to its log every second.
     let has_due = peek(local.machine.store(), move |store| store.has_due(due_by)).await;
     if has_due != Ok(true) {

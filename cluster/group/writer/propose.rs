@@ -15,7 +15,6 @@ use weir_consensus::limits::COPIES_OF_WRITE;
 use weir_consensus::peer::is_large;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{StreamFault, Timestamp};
-use weir_storage::RulesVersion;
 use weir_storage::command::{Command, Operation, Refusal, Reply};
 use weir_storage::features::split;
 
@@ -106,10 +105,9 @@ impl Writer {
             .places
             .try_reserve(client, 1)
             .map_err(|_| StreamFault::Overloaded)?;
-        let rules = RulesVersion::new(self.host.context.versions.running()).unwrap_or_default();
         let (response, receiver) = oneshot::channel();
         let mut proposal = Box::new(Proposal {
-            message: proposal_to_pb(command, rules),
+            message: proposal_to_pb(command),
             bytes,
             response,
             deadline: Instant::now() + WRITE_TIMEOUT,

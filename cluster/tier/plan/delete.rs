@@ -50,8 +50,6 @@ pub(crate) struct GroupFacts {
     pub(crate) state: State,
     pub(crate) bucket: BucketState,
     pub(crate) lease: Lease,
-    /// Whether the group's rules record each upload before it begins.
-    pub(crate) records_uploads: bool,
     /// Whether a split has made the group.
     pub(crate) is_child: bool,
     /// The live objects that the listing lacks, unless their loss is recorded.
@@ -63,7 +61,7 @@ impl GroupFacts {
     fn can_have_left(&self, id: ObjectId) -> bool {
         let is_split_copy = self.is_child && id.epoch == u64::from(id.lineage()) << u32::BITS;
         let is_recorded = self.bucket.has_begun(id) || id.epoch < self.bucket.unrecorded_before;
-        id.lineage() == self.state.lineage() && (is_recorded || is_split_copy || !self.records_uploads)
+        id.lineage() == self.state.lineage() && (is_recorded || is_split_copy)
     }
 
     /// Whether a live object cannot be read, and nobody has searched for its blocks yet. Recorded losses do not count: callers
@@ -119,8 +117,8 @@ pub(crate) struct ClusterFacts {
     pub(crate) groups: u64,
     /// Whether a split has been planned, and is neither active nor aborted.
     pub(crate) has_planned_split: bool,
-    /// The child of the last aborted split, or 0. `None` while the cluster does not record it.
-    pub(crate) aborted_child: Option<u64>,
+    /// The child of the last aborted split, or 0.
+    pub(crate) aborted_child: u64,
     /// Whether every group has confirmed that none of its objects is lost, missing or suspect.
     pub(crate) are_groups_intact: bool,
 }
@@ -131,7 +129,7 @@ pub(crate) fn unowned(folder: u64, id: ObjectId, facts: &ClusterFacts) -> Dispos
         Disposition::Keep(Reason::Foreign)
     } else if facts.has_planned_split || folder <= facts.groups {
         Disposition::Keep(Reason::Split)
-    } else if facts.aborted_child.is_some_and(|child| child != folder) {
+    } else if facts.aborted_child != folder {
         Disposition::Keep(Reason::Foreign)
     } else if !facts.are_groups_intact {
         // It may be a copy from any group.
@@ -272,7 +270,10 @@ mod tests {
             ("during a backup", past, backup, Delete),
         ];
         for (case, id, change, expected) in cases {
-            assert_eq!(unindexed(id, &facts(change)), expected, "{case}");
+            let mut facts = facts(change);
+            // No upload needs a record. Those that do have a test of their own.
+            facts.bucket.unrecorded_before = u64::MAX;
+            assert_eq!(unindexed(id, &facts), expected, "{case}");
         }
     }
 
@@ -289,7 +290,7 @@ mod tests {
                 lineage: LINEAGE,
                 groups,
                 has_planned_split,
-                aborted_child: Some(4),
+                aborted_child: 4,
                 are_groups_intact,
             };
             assert_eq!(unowned(4, id(lineage, 0), &facts), expected, "{case}");
@@ -303,7 +304,6 @@ mod tests {
     fn unindexed_object_is_deleted_only_if_own_history_can_have_left_it() {
         const UPLOAD: u64 = 7 << weir_storage::tier::UPLOAD_BITS | 3;
         let mut facts = facts(|facts| {
-            facts.records_uploads = true;
             facts.bucket.uploads.push(UPLOAD);
             facts.bucket.unrecorded_before = id(LINEAGE, 2).epoch;
         });

@@ -118,25 +118,13 @@ pub(crate) enum LossAction {
     Refused,
     /// Only report it, until every other node has shown that it uses the same bucket. One that does not may have it intact.
     Unconfirmed,
-    /// Only report it, as the cluster version cannot record a loss.
-    Unsupported,
 }
 
-/// What is known about the cluster.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Facts {
-    /// Whether the group's rules can record a loss.
-    pub(crate) can_record: bool,
-    /// Whether all other nodes have just read a nonce from this node's bucket.
-    pub(crate) is_bucket_confirmed: bool,
-}
-
-pub(crate) fn action(suspect: &Suspect, facts: Facts) -> LossAction {
+/// `is_bucket_confirmed` says whether all other nodes have just shown that they read this node's bucket.
+pub(crate) fn action(suspect: &Suspect, is_bucket_confirmed: bool) -> LossAction {
     if suspect.refusal.is_some() {
         LossAction::Refused
-    } else if !facts.can_record {
-        LossAction::Unsupported
-    } else if suspect.has_new_damage() && !facts.is_bucket_confirmed {
+    } else if suspect.has_new_damage() && !is_bucket_confirmed {
         LossAction::Unconfirmed
     } else {
         LossAction::Record
@@ -240,44 +228,19 @@ mod tests {
 
     #[test]
     fn action_by_reads_and_cluster() {
-        use LossAction::{Record, Refused, Unconfirmed, Unsupported};
+        use LossAction::{Record, Refused, Unconfirmed};
         let none: &[u64] = &[];
-        for (case, recorded, reads, can_record, is_bucket_confirmed, expected) in [
-            ("confirmed damage", none, vec![damaged(&[0])], true, true, Record),
-            ("a node is silent", none, vec![damaged(&[0])], true, false, Unconfirmed),
-            (
-                "old cluster version",
-                none,
-                vec![damaged(&[0])],
-                false,
-                true,
-                Unsupported,
-            ),
-            ("refused", none, vec![refused()], true, true, Refused),
-            (
-                "refused once",
-                none,
-                vec![refused(), damaged(&[0])],
-                true,
-                true,
-                Refused,
-            ),
-            (
-                "intact at last",
-                none,
-                vec![refused(), Read::Intact],
-                true,
-                false,
-                Record,
-            ),
-            ("known damage", &[0], vec![damaged(&[0])], true, false, Record),
-            ("more damage", &[0], vec![damaged(&[0, 1])], true, false, Unconfirmed),
+        for (case, recorded, reads, is_bucket_confirmed, expected) in [
+            ("confirmed damage", none, vec![damaged(&[0])], true, Record),
+            ("a node is silent", none, vec![damaged(&[0])], false, Unconfirmed),
+            ("refused", none, vec![refused()], true, Refused),
+            ("refused once", none, vec![refused(), damaged(&[0])], true, Refused),
+            ("intact at last", none, vec![refused(), Read::Intact], false, Record),
+            ("known damage", &[0], vec![damaged(&[0])], false, Record),
+            ("more damage", &[0], vec![damaged(&[0, 1])], false, Unconfirmed),
         ] {
-            let facts = Facts {
-                can_record,
-                is_bucket_confirmed,
-            };
-            assert_eq!(action(&suspect(recorded, reads), facts), expected, "{case}");
+            let action = action(&suspect(recorded, reads), is_bucket_confirmed);
+            assert_eq!(action, expected, "{case}");
         }
     }
 

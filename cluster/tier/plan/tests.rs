@@ -280,7 +280,7 @@ impl World {
             lineage: 0,
             groups: self.groups(),
             has_planned_split: self.split.is_some(),
-            aborted_child: Some(self.aborted_child),
+            aborted_child: self.aborted_child,
             are_groups_intact: true,
         };
         match self.withheld {

@@ -239,12 +239,6 @@ impl StreamsState {
         (replicated.position.index(), replicated.cascades.clone())
     }
 
-    /// Whether the store keeps results with users' text, which no erasure removes. May block.
-    pub(crate) fn stores_user_text(&self) -> bool {
-        let replicated = self.replicated();
-        !replicated.rules.has(Feature::NameErasure) && replicated.dedup_table.has_user_text()
-    }
-
     /// The producers' states in all streams, for simulations. Reads much of the store.
     pub(crate) fn producers(&self) -> io::Result<ProducerTable> {
         let (export, _) = self.export()?;

@@ -76,7 +76,6 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
     }
     let mut options = WriteOptions::from(conditions::of_change(fields)?);
     options.is_snapshot = request::is_snapshot(fields)?;
-    options.has_message_lengths = fields.values(headers::WEIR_MESSAGE_LENGTHS).is_some();
     let mut append = parse(fields)?;
     app.check_append(name)?;
     retention::refuse_change(app, name, fields).await?;

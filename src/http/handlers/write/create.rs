@@ -78,7 +78,6 @@ async fn create_at(
     options.retention = retention::parse((&parts.headers).into())?;
     options.writer_timeout = writer_timeout;
     options.start_timeout = start_timeout;
-    options.has_message_lengths = parts.headers.contains_key(headers::WEIR_MESSAGE_LENGTHS);
     app.check_create(name, &request)?;
     let received = bodies::receive(app, body).await?;
     let source = request.fork.as_ref().map(|fork| fork.source.clone());
