@@ -42,6 +42,8 @@ mod majority;
 mod meta_group_state;
 mod monitor;
 mod moves;
+#[cfg(test)]
+mod openraft_suite;
 mod progress;
 mod reconcile;
 mod reminder;

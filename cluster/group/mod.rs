@@ -82,7 +82,7 @@ pub(crate) use memory::Bounded;
 pub(crate) use routing::{Routing, RoutingTable};
 pub(crate) use scope::Scope;
 pub(crate) use state::cascades::Cascades;
-pub(crate) use state::staging::rebuild_file;
+pub(crate) use state::leftovers::rebuild_file;
 pub(crate) use state::store_kind::StoreKind;
 pub(crate) use state::streams_state::{Prefetcher, Replies, StreamsState};
 pub(crate) use state::watch::Watchers;
@@ -164,7 +164,6 @@ impl Group {
         match method {
             Method::Propose => self.writer.serve_propose(local, body).await,
             Method::ReadIndex => self.leader.serve_read_index(local, body).await,
-            Method::Snapshot => Ok(self.host.serve_snapshot(local, body).await),
             Method::CopyNotice => Ok(self.host.serve_copy_notice(local, body).await),
             Method::Copy => self.host.serve_copy(local, body).await,
             Method::Head => self.reader.serve_head(body).await,

@@ -298,7 +298,6 @@ impl Dispatcher {
                 (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
             },
             Method::Copy | Method::CopyNotice => self.group_request(method, frame, permit).await,
-            Method::Snapshot if frame.group != 0 => self.group_request(method, frame, permit).await,
             Method::Vote
             | Method::PreVote
             | Method::CurrentVote

@@ -1,7 +1,7 @@
 //! A replica gets the whole store if it lacks more than the log still has.
 
 use weir_cluster::NodeOptions;
-use weir_protocol::{Consistency, Feature};
+use weir_protocol::Consistency;
 use weir_test_kit::raft_log::purges_entry;
 use weir_test_kit::wait::eventually_async;
 
@@ -9,24 +9,8 @@ use crate::alarms::Alarms;
 use crate::support::{append, append_by, create_text, name, places, read_all, replicas_are_equal};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_absent_node_catches_up_by_snapshot() {
-    let (snapshots, copies) = return_after_long_absence(Feature::PulledCopies.version() - 1).await;
-    assert!(snapshots > 0, "the node has caught up without a snapshot");
-    assert_eq!(copies, 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn long_absent_node_catches_up_by_one_copy() {
-    let (_, copies) = return_after_long_absence(Feature::PulledCopies.version()).await;
-    assert_eq!(copies, 1);
-}
-
-/// Returns how many snapshots were installed, and how many copies were begun.
-async fn return_after_long_absence(cluster_version: u32) -> (usize, usize) {
-    let short_log = move |options: &mut NodeOptions| {
-        options.keep_log_bytes = 64 * 1024;
-        options.versions.newest = cluster_version;
-    };
+    let short_log = |options: &mut NodeOptions| options.keep_log_bytes = 64 * 1024;
     let (mut places, addresses) = places(3).await;
     let opened = places.iter_mut().map(|place| {
         let addresses = addresses.clone();
@@ -70,10 +54,9 @@ async fn return_after_long_absence(cluster_version: u32) -> (usize, usize) {
         read_all(&node, "s", Consistency::Eventual).await == expected
     })
     .await;
-    let snapshots = alarms.count_raft_lines(|line| line.contains("install complete snapshot"));
     nodes.push(node);
     replicas_are_equal(&nodes).await;
-    // The snapshot includes the producer's state, so a repeated append stores nothing on any node.
+    // The copy includes the producer's state, so a repeated append stores nothing on any node.
     nodes.remove(0).close().await.unwrap();
     let node = nodes.remove(1);
     let repeated = node
@@ -83,5 +66,5 @@ async fn return_after_long_absence(cluster_version: u32) -> (usize, usize) {
         .unwrap();
     assert!(repeated.producer.unwrap().duplicate);
     assert_eq!(read_all(&node, "s", Consistency::Linearizable).await, expected);
-    (snapshots, alarms.copies())
+    assert_eq!(alarms.copies(), 1);
 }

@@ -127,11 +127,15 @@ pub trait ReplicatedState: Send + Sync + 'static {
         Ok(Box::new(move || Ok(hash)))
     }
 
-    /// Starts receiving a snapshot.
-    fn receive(&self) -> io::Result<Box<dyn SnapshotSink>>;
+    /// Starts receiving a snapshot. A state that is pulled takes none.
+    fn receive(&self) -> io::Result<Box<dyn SnapshotSink>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Replaces the state with a received snapshot, atomically.
-    fn install(&self, staged: Staged, position: Position) -> io::Result<()>;
+    fn install(&self, _staged: Staged, _position: Position) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// The second part of a checkpoint. It blocks.

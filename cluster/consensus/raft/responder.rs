@@ -348,12 +348,6 @@ impl Responder {
         log.copy_notices.is_too_short(|| log.bounds().1)
     }
 
-    /// Deletes a partly received snapshot.
-    pub async fn abort_snapshot(&self) {
-        let receiving = Arc::clone(&self.receiving);
-        let _ = blocking(move || receiving.lock().abort()).await;
-    }
-
     async fn respond_to_vote(&self, body: Bytes, is_pre_vote: bool) -> Result<Response, Malformed> {
         let request = pb::VoteRequest::decode(body)?;
         let (last_term, _) = request.last_log_id.unwrap_or_default().leader_rank();

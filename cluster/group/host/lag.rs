@@ -10,9 +10,6 @@ use weir_consensus::limits::FULL_FOR;
 /// replica, and deletes may be waiting behind the entry.
 const NEEDED_AFTER: Duration = Duration::from_secs(1);
 
-/// Pause after a snapshot that did not fit, so that attempts do not keep the disk full.
-const SNAPSHOT_PAUSE: Duration = Duration::from_secs(5);
-
 /// Whether, and why, a replica is behind its leader.
 #[derive(Debug, Default)]
 pub(crate) struct Lag(Mutex<State>);
@@ -24,7 +21,6 @@ struct State {
     refused_at: Option<Instant>,
     /// The index of a refused entry that was not committed, and when it was first offered.
     offered: Option<(u64, Instant)>,
-    snapshot_failed_at: Option<Instant>,
 }
 
 impl Lag {
@@ -48,17 +44,6 @@ impl Lag {
 
     pub(super) fn note_refusal(&self) {
         self.0.lock().refused_at = Some(Instant::now());
-    }
-
-    pub(super) fn note_failed_snapshot(&self) {
-        self.0.lock().snapshot_failed_at = Some(Instant::now());
-    }
-
-    pub(super) fn may_try_snapshot(&self) -> bool {
-        self.0
-            .lock()
-            .snapshot_failed_at
-            .is_none_or(|at| at.elapsed() >= SNAPSHOT_PAUSE)
     }
 
     /// Clears the lag, because the replica has reached a read index.

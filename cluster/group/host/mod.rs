@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `replica` | an open replica, and what can be wrong with it |
 //! | `lag` | whether, and why, a replica is behind its leader |
-//! | `space` | whether the disk has space for writes, entries and snapshots |
+//! | `space` | whether the disk has space for writes and entries |
 //! | `peers` | which of the nodes with the group's replicas work |
 //! | `store` | reads of the local store, without a barrier |
 //! | `time` | the time of reads and commands |

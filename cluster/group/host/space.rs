@@ -99,20 +99,4 @@ impl Host {
         self.refuse_for_space(local);
         (Status::StorageFull, Bytes::new())
     }
-
-    /// Receives a chunk of a snapshot, or aborts the snapshot if it does not fit on the disk.
-    pub(crate) async fn serve_snapshot(&self, local: &LocalReplica, chunk: Bytes) -> (Status, Bytes) {
-        if local.lag.may_try_snapshot() {
-            if self.context.disk.has_room_to_follow() {
-                let (status, body) = local.replica.responder.respond(Method::Snapshot, chunk).await;
-                if status != Status::StorageFull {
-                    return (status, body);
-                }
-            }
-            local.replica.responder.abort_snapshot().await;
-            local.lag.note_failed_snapshot();
-        }
-        self.refuse_for_space(local);
-        (Status::StorageFull, Bytes::new())
-    }
 }

@@ -1,12 +1,10 @@
-//! Snapshots of a group's store: sending one, and receiving one into a staging file.
+//! The view of a store that another replica copies.
 
 use std::io;
 
 use bytes::Bytes;
-use weir_consensus::raft::{SnapshotSink, SnapshotSource, Staged};
-use weir_storage::{Export, Import, StorageError};
-
-use super::staging::StagedFile;
+use weir_consensus::raft::SnapshotSource;
+use weir_storage::{Export, StorageError};
 
 pub(crate) fn io_error(error: StorageError) -> io::Error {
     if let Some(violation) = error.violation() {
@@ -33,26 +31,5 @@ pub(super) struct UnsupportedSnapshot(pub(super) String);
 impl SnapshotSource for UnsupportedSnapshot {
     fn chunk(&self, _cursor: &Bytes, _max_bytes: usize) -> io::Result<(Bytes, Option<Bytes>)> {
         Err(io::Error::other(self.0.clone()))
-    }
-}
-
-/// A store that is being received.
-pub(super) struct Sink {
-    pub(super) import: Box<dyn Import>,
-    pub(super) file: StagedFile,
-}
-
-impl SnapshotSink for Sink {
-    fn put(&mut self, chunk: Bytes) -> io::Result<()> {
-        // The free space that is left is reserved for existing stores.
-        if !self.file.has_room(chunk.len() as u64)? {
-            return Err(io_error(StorageError::Full));
-        }
-        self.import.put(chunk).map_err(io_error)
-    }
-
-    fn finish(self: Box<Self>) -> io::Result<Staged> {
-        self.import.finish().map_err(io_error)?;
-        Ok(Staged(Box::new(self.file)))
     }
 }

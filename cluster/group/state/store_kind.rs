@@ -2,10 +2,10 @@
 
 use crate::disk::StoreFile;
 
-/// How a group's store is opened, and whether a snapshot can replace it.
+/// How a group's store is opened, and whether a copy can replace it.
 #[derive(Debug, Clone)]
 pub(crate) enum StoreKind {
-    /// An open store that snapshots cannot replace.
+    /// An open store that a copy cannot replace.
     Fixed,
     Replaceable(StoreFile),
 }

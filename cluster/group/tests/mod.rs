@@ -1,10 +1,9 @@
-//! Tests of groups with a simulated leader, a stalled disk, or a snapshot that is too new; openraft's storage suite.
+//! Tests of groups with a simulated leader, a stalled disk, or files that a process has left.
 
 mod barrier;
 mod batches;
 mod neighbours;
-pub(super) mod newer_snapshot;
-mod openraft_suite;
+mod open;
 pub(super) mod remote;
 mod retries;
 mod stalled_disk;

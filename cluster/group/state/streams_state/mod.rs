@@ -16,10 +16,9 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, MutexGuard};
 use weir_consensus::raft::{
-    ApplyResult, LogEntry, PendingCheckpoint, PendingHash, Position, ReplicatedState, SnapshotSink, SnapshotSource,
-    Staged, StateHash, Topics,
+    ApplyResult, LogEntry, PendingCheckpoint, PendingHash, Position, ReplicatedState, SnapshotSource, StateHash, Topics,
 };
 use weir_consensus::version::Versions;
 use weir_protocol::{Feature, Timestamp};
@@ -32,12 +31,12 @@ pub(crate) use self::prefetch::Prefetcher;
 use self::prefetch::needs_of;
 use self::replicated::{Replicated, encode_with_sessions, load};
 use super::cascades::Cascades;
-use super::snapshot::{Outgoing, Sink, UnsupportedSnapshot, io_error};
-use super::staging::{StagedFile, Staging};
+use super::leftovers::remove_leftovers;
+use super::snapshot::{Outgoing, UnsupportedSnapshot, io_error};
 use super::store_kind::StoreKind;
 use super::watch::Watchers;
 use crate::background::Trigger;
-use crate::disk::{SnapshotMark, StoreFile};
+use crate::disk::SnapshotMark;
 use crate::group::clock::Stamp;
 use crate::group::trace::Commits;
 use crate::time::ClusterTime;
@@ -55,15 +54,16 @@ pub(crate) struct Triggers {
 
 /// The streams of one replica.
 pub(crate) struct StreamsState {
-    store: RwLock<Arc<dyn Storage>>,
+    store: Arc<dyn Storage>,
     kind: StoreKind,
-    /// The node's memtable budget. A store that a snapshot installs gets it too.
+    /// The node's memtable budget.
     memtables: Option<Arc<MemtableBudget>>,
     prefetcher: Option<Prefetcher>,
     replicated: Mutex<Replicated>,
-    /// `mark` and `staging` are set only for a store that snapshots can replace.
+    /// Set only for a store that a copy can replace.
     mark: Option<Arc<SnapshotMark>>,
-    staging: Option<Arc<Staging>>,
+    /// Whether an earlier process has left an unfinished copy, which is not reported yet.
+    had_copy: AtomicBool,
     /// Held while the store's file is being replaced. Locked before `replicated`.
     replacing: Mutex<()>,
     watchers: Arc<Watchers>,
@@ -85,21 +85,21 @@ impl StreamsState {
     /// When the store cannot be read.
     pub(crate) fn open(store: Arc<dyn Storage>, kind: StoreKind, watchers: Arc<Watchers>) -> io::Result<Self> {
         let replicated = load(&*store)?;
-        let (mark, staging) = match &kind {
-            StoreKind::Fixed => (None, None),
+        let (mark, had_copy) = match &kind {
+            StoreKind::Fixed => (None, false),
             StoreKind::Replaceable(own) => {
                 let mark = SnapshotMark::of_store(Arc::clone(&own.files), &own.path)?;
-                (Some(Arc::new(mark)), Some(Staging::open(&own.path, &own.files)?))
+                (Some(Arc::new(mark)), remove_leftovers(&own.path, &*own.files)?)
             }
         };
         let machine = Self {
-            store: RwLock::new(store),
+            store,
             kind,
             memtables: None,
             prefetcher: None,
             replicated: Mutex::new(Replicated::default()),
             mark,
-            staging,
+            had_copy: AtomicBool::new(had_copy),
             replacing: Mutex::default(),
             watchers,
             is_waiting_for_space: AtomicBool::new(false),
@@ -193,9 +193,8 @@ impl StreamsState {
         self.rules.store(replicated.rules.number(), Ordering::Relaxed);
     }
 
-    /// The current store. A caller that holds it while a snapshot is installed goes on reading the old one.
     pub(crate) fn store(&self) -> Arc<dyn Storage> {
-        Arc::clone(&self.store.read())
+        Arc::clone(&self.store)
     }
 
     /// The store's file, if a copy can replace it.
@@ -206,22 +205,20 @@ impl StreamsState {
         }
     }
 
-    /// See [`Staging::take_interrupted_copy`].
+    /// Returns true once, if opening has deleted an unfinished copy.
     pub(crate) fn take_interrupted_copy(&self) -> bool {
-        self.staging
-            .as_ref()
-            .is_some_and(|staging| staging.take_interrupted_copy())
+        self.had_copy.swap(false, Ordering::Relaxed)
     }
 
-    /// Calls a method of the current store that does not block. Returns the default if the backend has no [`Replication`].
+    /// Calls a method of the store that does not block. Returns the default if the backend has no [`Replication`].
     pub(crate) fn with_replica_store<T: Default>(&self, call: impl FnOnce(&dyn Replication) -> T) -> T {
-        self.store().replica().map(call).unwrap_or_default()
+        self.store.replica().map(call).unwrap_or_default()
     }
 
-    /// Runs work that replaces the store's file with a copy. No snapshot is installed meanwhile: the copy would overwrite it.
+    /// Runs work that replaces the store's file with a copy, or that needs it to stay. Such work takes turns.
     pub(crate) fn replace_file<T>(&self, work: impl FnOnce(&dyn Storage) -> T) -> T {
         let _replacing = self.replacing.lock();
-        work(&*self.store())
+        work(&*self.store)
     }
 
     /// Whether committed entries wait for disk space on this node. Then nothing more should be proposed.
@@ -260,7 +257,7 @@ impl StreamsState {
 
     /// A consistent view of the store, or `None` if its backend cannot be replicated.
     fn export_store(&self) -> io::Result<Option<Box<dyn Export>>> {
-        let export = self.store().replica().map(Replication::export);
+        let export = self.store.replica().map(Replication::export);
         export.transpose().map_err(io_error)
     }
 }
@@ -307,9 +304,8 @@ impl ReplicatedState for StreamsState {
     }
 
     fn prefetch(self: Arc<Self>, commands: &mut dyn Iterator<Item = Bytes>) {
-        let store = self.store.try_read().map(|store| Arc::clone(&store));
-        if let (Some(prefetcher), Some(store)) = (&self.prefetcher, store)
-            && let Some(store) = store.replica()
+        if let Some(prefetcher) = &self.prefetcher
+            && let Some(store) = self.store.replica()
         {
             let needs = needs_of(commands, |name| store.is_in_memtable(name));
             // Closing a replica waits until nothing holds its state.
@@ -331,7 +327,7 @@ impl ReplicatedState for StreamsState {
     }
 
     fn is_in_place(&self) -> bool {
-        self.store().replica().is_none_or(Replication::is_in_place)
+        self.store.replica().is_none_or(Replication::is_in_place)
     }
 
     fn checkpoints_in_background(&self) -> bool {
@@ -339,14 +335,14 @@ impl ReplicatedState for StreamsState {
     }
 
     fn may_block(&self) -> bool {
-        // Hashing, exports and checkpoints hold the first lock. Installing a snapshot holds the second.
-        self.replicated.try_lock().is_none() || self.store.try_read().is_none_or(|store| store.may_block())
+        // Hashing, exports and checkpoints hold the lock.
+        self.replicated.try_lock().is_none() || self.store.may_block()
     }
 
     fn begin_checkpoint(&self, log_end: u64) -> io::Result<PendingCheckpoint> {
         let replicated = self.replicated();
         let applied = encode_with_sessions(&replicated);
-        let pending = begin_checkpoint(&*self.store(), applied).map_err(io_error)?;
+        let pending = begin_checkpoint(&*self.store, applied).map_err(io_error)?;
         let is_covered_by_log = replicated.position.index() <= log_end;
         let mark = if is_covered_by_log { self.mark.clone() } else { None };
         let times_set = mark.as_ref().map_or(0, |mark| mark.times_set());
@@ -395,68 +391,6 @@ impl ReplicatedState for StreamsState {
             })
         }))
     }
-
-    fn receive(&self) -> io::Result<Box<dyn SnapshotSink>> {
-        let (StoreKind::Replaceable(own), Some(staging)) = (&self.kind, &self.staging) else {
-            return Err(io::Error::other(
-                "this backend cannot receive streams from another node",
-            ));
-        };
-        let file = staging.file()?;
-        let import = own.at(file.path().to_owned()).import().map_err(io_error)?;
-        Ok(Box::new(Sink { import, file }))
-    }
-
-    fn install(&self, staged: Staged, position: Position) -> io::Result<()> {
-        let StoreKind::Replaceable(own) = &self.kind else {
-            return Err(io::Error::other(
-                "this backend cannot receive streams from another node",
-            ));
-        };
-        let staged = staged
-            .0
-            .downcast::<StagedFile>()
-            .map_err(|_| io::Error::other("unexpected kind of Raft snapshot"))?;
-        let _replacing = self.replacing.lock();
-        let mut replicated = self.replicated();
-        // Verify the snapshot before it replaces a valid store.
-        let received = own.at(staged.path().to_owned()).open().map_err(io_error)?;
-        let loaded = load(&*received)?;
-        drop(received);
-        if loaded.rules > self.newest {
-            return Err(io_error(StorageError::Newer(loaded.rules.number())));
-        }
-        if loaded.position != position {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "a Raft snapshot's state does not match its metadata",
-            ));
-        }
-        if let Some(mark) = &self.mark {
-            mark.set()?;
-        }
-        own.files.replace(staged.path(), &own.path)?;
-        let file = StoreFile {
-            cache_bytes: self.with_replica_store(|store| store.cache_bytes()),
-            ..own.clone()
-        };
-        let store = file.open().map_err(io_error)?;
-        if let Some(budget) = &self.memtables {
-            store
-                .require_replica()
-                .map_err(io_error)?
-                .share_budget(Arc::clone(budget));
-        }
-        let old_store = std::mem::replace(&mut *self.store.write(), store);
-        // Closing it writes to the disk, so it must not happen under the lock that the runtime's threads take.
-        drop(old_store);
-        self.publish(&loaded);
-        *replicated = loaded;
-        drop(replicated);
-        // Subscribers read the streams again, from the new store.
-        self.watchers.end_all();
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -466,15 +400,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn may_block_during_hash_or_install() {
+    fn may_block_during_hash() {
         let machine = StreamsState::open(Arc::new(MemoryStorage::new()), StoreKind::Fixed, Arc::default()).unwrap();
         assert!(!machine.may_block());
         let looking = machine.replicated();
         assert!(machine.may_block());
         drop(looking);
-        let replacing = machine.store.write();
-        assert!(machine.may_block());
-        drop(replacing);
         assert!(!machine.may_block());
     }
 }

@@ -1,4 +1,4 @@
-//! openraft's storage suite, on the journal and on the streams' state machine over redb.
+//! openraft's storage suite, on the journal and on the meta group's state, which is the one that takes snapshots.
 
 use std::sync::Arc;
 
@@ -6,10 +6,9 @@ use tempfile::TempDir;
 use weir_consensus::raft::ReplicatedState;
 use weir_consensus::raft::testing::run_storage_suite;
 use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk};
-use weir_storage::{RealFiles, RedbOptions, RedbStorage};
+use weir_storage::RealFiles;
 
-use crate::disk::StoreFile;
-use crate::group::{StoreKind, StreamsState};
+use super::{MetaGroupState, StateFile};
 
 fn open() -> (TempDir, Journal, Arc<dyn ReplicatedState>) {
     let dir = tempfile::tempdir().unwrap();
@@ -19,18 +18,13 @@ fn open() -> (TempDir, Journal, Arc<dyn ReplicatedState>) {
     });
     options.segment_bytes = MIN_SEGMENT_BYTES;
     let (journal, _) = Journal::open(&dir.path().join("journal"), options, Arc::new(RealDisk)).unwrap();
-    let options = RedbOptions {
-        path: dir.path().join("streams.redb"),
-        cache_bytes: 1 << 20,
-        waits_for_space: false,
+    let file = StateFile {
+        disk: Arc::new(RealDisk),
+        files: Arc::new(RealFiles),
+        dir: dir.path().join("meta"),
+        file: "1.state".to_owned(),
     };
-    let store = Arc::new(RedbStorage::open(&options).unwrap());
-    let machine = StreamsState::open(
-        store,
-        StoreKind::Replaceable(StoreFile::new(Arc::new(RealFiles), options.path, options.cache_bytes)),
-        Arc::default(),
-    )
-    .unwrap();
+    let machine = MetaGroupState::open(Some(file)).unwrap();
     (dir, journal, Arc::new(machine))
 }
 
