@@ -117,7 +117,7 @@ impl Attempt<'_> {
             node: source.node(),
             store_bytes: reply.estimated_bytes,
             log_begin: reply.log.map_or(0, |log| log.begin),
-            applied: reply.log.map(|log| log.applied),
+            applied: reply.log.map_or(0, |log| log.applied),
             is_leader: reply.log.is_some_and(|log| log.is_leader),
             is_healthy: healthy.contains(&source.node()),
             is_busy: self.copier.claims.has_source(source.node()),
@@ -149,7 +149,7 @@ impl Attempt<'_> {
         self.claim.begin(chosen.node, copy_bytes(chosen.store_bytes));
         Ok(Planned {
             source: source.ok_or(CopyError::NoSource)?,
-            position: chosen.applied.unwrap_or_default(),
+            position: chosen.applied,
             store_bytes: chosen.store_bytes,
             discards,
             min_free_bytes,

@@ -59,8 +59,7 @@ impl<S: Fn(pb::CopyChunk) -> Reply> Download<S> {
         if *self.view.get_or_insert(reply.view) != reply.view {
             return Err(SourceError::Refused("it has begun another copy".to_owned()));
         }
-        // An older release reports no view, and needs the cursor of each chunk.
-        self.window = if reply.view != 0 && sent_at.elapsed() < LATE_AFTER {
+        self.window = if sent_at.elapsed() < LATE_AFTER {
             (self.window * 2).min(self.max_window)
         } else {
             self.window.div_ceil(2)

@@ -55,8 +55,7 @@ pub(super) struct Candidate {
     pub(super) store_bytes: u64,
     /// Its log has the entries after this index.
     pub(super) log_begin: u64,
-    /// `None` from an older release.
-    pub(super) applied: Option<u64>,
+    pub(super) applied: u64,
     pub(super) is_leader: bool,
     /// Whether its node reports no problem with it.
     pub(super) is_healthy: bool,
@@ -70,7 +69,7 @@ pub(super) struct Candidate {
 fn recent(candidates: &[Candidate], own_log_begin: u64) -> impl Iterator<Item = &Candidate> {
     let begins = candidates.iter().map(|candidate| candidate.log_begin);
     let begin = begins.fold(own_log_begin, u64::max);
-    let is_recent = move |candidate: &&Candidate| candidate.applied.is_none_or(|applied| applied >= begin);
+    let is_recent = move |candidate: &&Candidate| candidate.applied >= begin;
     candidates.iter().filter(is_recent)
 }
 

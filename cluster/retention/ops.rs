@@ -100,7 +100,6 @@ struct TotalsRequest {
     /// Some children of policies' prefixes.
     #[prost(string, repeated, tag = "1")]
     children: Vec<String>,
-    /// Older programs neither send nor check it.
     #[prost(uint64, optional, tag = "2")]
     table_version: Option<u64>,
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
@@ -288,12 +287,7 @@ async fn open(
     let mut client = PeerClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
-    // Nothing is sent before the response's headers have arrived.
-    let in_pieces = Arc::new(AtomicBool::new(false));
-    let cut = {
-        let in_pieces = Arc::clone(&in_pieces);
-        move |packed: Packed| stream::iter(packed.cut(in_pieces.load(Ordering::Relaxed)))
-    };
+    let cut = |packed: Packed| stream::iter(packed.cut());
     let mut request = Request::new(ReceiverStream::new(sent).flat_map(cut));
     pieces::announce(request.metadata_mut());
     let versions = introduction.versions.introduce();
@@ -318,7 +312,6 @@ async fn open(
         CallError::Unreachable(reason)
     })?;
     introduction.versions.note_admission();
-    in_pieces.store(pieces::is_announced(response.metadata()), Ordering::Relaxed);
     // The first request must not leave a node that this one has seen further on.
     let sender = screen::read_header(response.metadata());
     introduction.screen.admits(sender.as_ref());

@@ -45,7 +45,7 @@ pub enum Method {
     Fetch = 18,
     /// Read a subscription. Sent only to nodes that support cluster version 3.
     Subscription = 19,
-    /// Read a replica's store, to copy it. Releases up to cluster version 4 refuse this and the next method.
+    /// Read a replica's store, to copy it.
     Copy = 20,
     /// Start a scrub, or get its progress.
     Scrub = 21,
@@ -53,7 +53,7 @@ pub enum Method {
     Policies = 22,
     /// Add up a page of a group's streams.
     Usage = 23,
-    /// Get a replica's vote, to confirm a read index. Releases up to cluster version 4 refuse this.
+    /// Get a replica's vote, to confirm a read index.
     CurrentVote = 24,
     /// Find a message boundary without the cold tier. Needs cluster version 6.
     LocalBoundary = 35,

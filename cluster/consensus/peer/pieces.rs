@@ -11,7 +11,7 @@ use weir_proto::peer::{Frames, Piece};
 
 use crate::limits::{MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES};
 
-/// A node sends it when a stream opens, if it can join pieces.
+/// Sent when a stream opens, as the last release sends pieces only to a node that does.
 const HEADER: &str = "weir-pieces";
 
 const PIECE_BYTES: usize = 256 * 1024;
@@ -32,17 +32,13 @@ pub(super) fn announce(headers: &mut MetadataMap) {
     headers.insert(HEADER, MetadataValue::from_static("1"));
 }
 
-pub(super) fn is_announced(headers: &MetadataMap) -> bool {
-    headers.contains_key(HEADER)
-}
-
 impl Packed {
-    /// The messages to send. Without `in_pieces`, that is one.
-    pub(super) fn cut(self, in_pieces: bool) -> impl Iterator<Item = Frames> {
+    /// The messages to send.
+    pub(super) fn cut(self) -> impl Iterator<Item = Frames> {
         let Self { mut message, tail } = self;
         let mut parts = [Bytes::new(), Bytes::new()];
         if let Some(last) = message.frames.last_mut() {
-            if in_pieces && is_large(last.body.len() + tail.len()) {
+            if is_large(last.body.len() + tail.len()) {
                 parts = [std::mem::take(&mut last.body), tail];
             } else if !tail.is_empty() {
                 last.body = [&last.body[..], &tail[..]].concat().into();
@@ -126,19 +122,13 @@ mod tests {
             (MAX_FRAMES_BYTES, 0),
             (20, 9),
         ] {
-            for in_pieces in [true, false] {
-                let whole = message(&[b"small", &large[..bytes]]);
-                let mut message = whole.clone();
-                let tail = message.frames[1].body.split_off(head_bytes);
-                let sent = Vec::from_iter(Packed { message, tail }.cut(in_pieces));
-                if in_pieces {
-                    assert!(sent.iter().all(|message| message.encoded_len() < PIECE_BYTES + 100));
-                } else {
-                    assert_eq!(sent.len(), 1);
-                }
-                let joined = sent.into_iter().filter_map(|message| joiner.join(message).unwrap());
-                assert!(Vec::from_iter(joined) == [whole]);
-            }
+            let whole = message(&[b"small", &large[..bytes]]);
+            let mut message = whole.clone();
+            let tail = message.frames[1].body.split_off(head_bytes);
+            let sent = Vec::from_iter(Packed { message, tail }.cut());
+            assert!(sent.iter().all(|message| message.encoded_len() < PIECE_BYTES + 100));
+            let joined = sent.into_iter().filter_map(|message| joiner.join(message).unwrap());
+            assert!(Vec::from_iter(joined) == [whole]);
         }
     }
 

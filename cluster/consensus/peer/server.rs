@@ -212,7 +212,6 @@ impl<D: Dispatch> Peer for Service<D> {
             screen: self.dispatch.screen(),
         };
         let introduction = caller.describe();
-        let in_pieces = pieces::is_announced(request.metadata());
         let outbox = Outbox {
             ready,
             receiver: caller.clone(),
@@ -228,7 +227,7 @@ impl<D: Dispatch> Peer for Service<D> {
         }));
         // The transport takes messages here, one at a time, as fast as it can send them.
         let messages = stream::unfold(outbox, |mut outbox| async move { Some((outbox.next().await?, outbox)) });
-        let messages = messages.flat_map(move |packed| stream::iter(packed.cut(in_pieces)));
+        let messages = messages.flat_map(|packed| stream::iter(packed.cut()));
         let mut response = Response::new(messages.map(Ok).fuse().boxed());
         pieces::announce(response.metadata_mut());
         if let Some(sender) = introduction {

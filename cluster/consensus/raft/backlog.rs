@@ -235,6 +235,6 @@ mod tests {
         assert!(delay(none, |log| log.note_applied(5, Topics::ALL)).await.is_zero());
         assert!(delay(none, Backlog::note_read).await.is_zero());
         assert!(delay(none, |log| log.note_appended(Some(6))).await.is_zero());
-        assert!(delay(Topics::ALL, |_| {}).await.is_zero(), "an older release");
+        assert!(delay(Topics::ALL, |_| {}).await.is_zero(), "it watches everything");
     }
 }

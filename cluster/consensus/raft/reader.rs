@@ -6,7 +6,7 @@
 //!
 //! openraft establishes that by a round of heartbeats, which wakes several tasks on every replica. Asking for the votes
 //! wakes none of them. And a follower that requests a read index sends its vote along, so of three voters, no other has to
-//! be asked. Heartbeats remain for a leader that has committed nothing yet, and for releases that cannot be asked.
+//! be asked. Heartbeats remain for a leader that has committed nothing yet.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use super::observer::Observer;
 use super::types::{LogId, StoredMembership};
 use super::write_error::{WriteError, leader_hint};
 use crate::limits::LEADER_CHECK_INTERVAL;
-use crate::peer::{CallError, Method, Status, TrafficClass};
+use crate::peer::{Method, TrafficClass};
 
 /// A leader's commit index, and the replicas known to still follow that leader.
 struct Tally {
@@ -143,14 +143,8 @@ impl Reader {
         while tally.read_index().is_none() && !calls.is_empty() {
             let (response, _, rest) = select_all(calls).await;
             calls = rest;
-            match response {
-                Ok(body) => tally.count(&pb::CurrentVote::decode(body).ok()?),
-                // An older release. Waiting for the others could take long, if they are down.
-                Err(CallError::Refused {
-                    status: Status::Malformed,
-                    ..
-                }) => return None,
-                Err(_) => {}
+            if let Ok(body) = response {
+                tally.count(&pb::CurrentVote::decode(body).ok()?);
             }
         }
         tally.read_index()

@@ -34,7 +34,6 @@ impl SnapshotSource for Numbers {
 
 #[derive(Clone, Copy, Default)]
 struct Conditions {
-    is_older_source: bool,
     extra_delay: Duration,
     /// By the number of the call.
     lost_request: Option<u8>,
@@ -61,17 +60,13 @@ async fn deliver(
     }
     let snapshot = async { Ok(Arc::new(Numbers) as Arc<dyn SnapshotSource>) };
     let response = sessions.chunk(request, snapshot).await;
-    let mut reply = decode(
+    decode(
         match response.unwrap_or_else(|error| (Status::Failed, error.to_string().into())) {
             _ if conditions.lost_response == Some(call) => Err(CallError::Broken),
             (Status::Done, body) => Ok(body),
             (status, body) => Err(CallError::Refused { status, body }),
         },
-    )?;
-    if conditions.is_older_source {
-        reply.view = 0;
-    }
-    Ok(reply)
+    )
 }
 
 async fn transfer(conditions: Conditions) -> Result<Counts, String> {
@@ -111,18 +106,12 @@ async fn chunks_share_round_trips_within_the_window() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn older_or_slow_source_gets_one_request_at_a_time() {
-    let older = Conditions {
-        is_older_source: true,
-        ..Conditions::default()
-    };
+async fn slow_source_gets_one_request_at_a_time() {
     let slow = Conditions {
         extra_delay: Duration::from_secs(4),
         ..Conditions::default()
     };
-    for conditions in [older, slow] {
-        assert_eq!(transfer(conditions).await.unwrap().most_in_flight, 1);
-    }
+    assert_eq!(transfer(slow).await.unwrap().most_in_flight, 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -33,7 +33,7 @@ fn pair(change: impl FnOnce(&mut Candidate, &mut Candidate)) -> [Candidate; 2] {
     let candidate = |node| Candidate {
         node,
         log_begin: 50,
-        applied: Some(100),
+        applied: 100,
         is_leader: node == 2,
         is_healthy: true,
         ..Candidate::default()
@@ -52,16 +52,15 @@ fn source_is_a_healthy_follower_whose_state_all_logs_continue() {
         ("busy", Behind, pair(|_, it| it.is_busy = true), 0, Some(2)),
         ("sick", Behind, pair(|_, it| it.is_healthy = false), 0, Some(2)),
         ("failed", Behind, pair(|_, it| it.has_failed = true), 0, Some(2)),
-        ("behind", Behind, pair(|_, it| it.applied = Some(49)), 0, Some(2)),
+        ("behind", Behind, pair(|_, it| it.applied = 49), 0, Some(2)),
         (
             "leader's log",
             Behind,
-            pair(|it, _| (it.log_begin, it.applied) = (101, Some(120))),
+            pair(|it, _| (it.log_begin, it.applied) = (101, 120)),
             0,
             Some(2),
         ),
         ("own log", Damaged, pair(|_, _| {}), 101, None),
-        ("older release", Damaged, pair(|_, it| it.applied = None), 101, Some(3)),
         ("all sick", Behind, both_sick, 0, Some(3)),
         ("all sick, for a repair", Damaged, both_sick, 0, None),
     ] {
@@ -74,7 +73,7 @@ fn source_is_a_healthy_follower_whose_state_all_logs_continue() {
 fn store_is_dispensable_only_beside_a_healthy_majority() {
     assert!(is_dispensable(&pair(|_, _| {}), 0, 2));
     assert!(!is_dispensable(&pair(|_, it| it.is_healthy = false), 0, 2));
-    assert!(!is_dispensable(&pair(|_, it| it.applied = Some(49)), 0, 2));
+    assert!(!is_dispensable(&pair(|_, it| it.applied = 49), 0, 2));
     assert!(!is_dispensable(&pair(|_, _| {})[..1], 0, 1));
     assert!(!is_dispensable(&pair(|_, _| {}), 0, 4));
 }

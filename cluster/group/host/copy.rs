@@ -18,9 +18,6 @@ use weir_proto::control as pb;
 
 use crate::limits::{COPY_CHUNK_BYTES, COPY_SESSION_TIMEOUT, MAX_COPY_WINDOW};
 
-/// How long a session of an older release lasts without a request. Such a receiver never ends or resumes one.
-const UNHELD_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// How long a request waits for the chunks before it.
 const AHEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -29,7 +26,7 @@ const AHEAD_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct CopySessions(Mutex<BTreeMap<u64, Session>>);
 
 struct Session {
-    /// The receiver, and the log that is kept for it. An older release asks for none.
+    /// The receiver, and the log that is kept for it.
     hold: Option<(u64, LogHold)>,
     /// Only the source of the copy gets one.
     view: Arc<OnceCell<StoreView>>,
@@ -50,11 +47,7 @@ impl Session {
     }
 
     fn has_timed_out(&self) -> bool {
-        let limit = match self.hold {
-            Some(_) => COPY_SESSION_TIMEOUT,
-            None => UNHELD_TIMEOUT,
-        };
-        self.used_at.elapsed() >= limit
+        self.used_at.elapsed() >= COPY_SESSION_TIMEOUT
     }
 }
 
@@ -122,7 +115,7 @@ struct StoreView {
 impl StoreView {
     async fn open(snapshot: impl Future<Output = io::Result<Arc<dyn SnapshotSource>>>) -> io::Result<Self> {
         Ok(Self {
-            // Never 0, which stands for an older release.
+            // Never 0, for which the last release would ask for one chunk at a time.
             id: uuid::Uuid::new_v4().as_u64_pair().0 | 1,
             source: snapshot.await?,
             links: watch::Sender::default(),
