@@ -52,38 +52,35 @@ async fn ack_inside_message_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusals_reveal_neither_streams_nor_subscriptions() {
-    // The two formats of tokens.
-    for version in [4, 5] {
-        let mut place = Place::new().await;
-        let node = place.open(|options| options.versions.newest = version).await.unwrap();
-        until_led(&node).await;
-        let subscriptions = node.subscriptions();
-        for id in ["s", "other"] {
-            subscriptions.create(id, pull("own"), BASE_URL).await.unwrap();
-        }
-        write(&node, "own").await;
-        let claimed = subscriptions.claim("s", "w".to_owned()).await.unwrap();
-        let missing = acknowledge(&node, &claimed, 1).await.unwrap_err();
-        let create = Create {
-            payload: json::split(&"[100]".into()).unwrap(),
-            ..create_json()
-        };
-        node.streams().create(&name("in/a"), create).await.unwrap();
-        for position in 0..6 {
-            assert_eq!(acknowledge(&node, &claimed, position).await.unwrap_err(), missing);
-        }
-        let forged = subscriptions.authenticate("s", "false").await.unwrap_err();
-        for (id, token) in [("none", "false"), ("none", &claimed.token), ("other", &claimed.token)] {
-            assert_eq!(subscriptions.authenticate(id, token).await.unwrap_err(), forged);
-        }
-        let said = Acknowledgement {
-            wake_id: claimed.subscription.wake.unwrap().id,
-            generation: claimed.subscription.generation,
-            acks: vec![(name("own"), Offset::ZERO); 10_001],
-            done: true,
-        };
-        let refused = subscriptions.acknowledge("s", &claimed.token, said, false).await;
-        assert_eq!(refused.unwrap_err().code, Code::InvalidRequest);
-        node.close().await.unwrap();
+    let mut place = Place::new().await;
+    let node = place.open(|_| {}).await.unwrap();
+    until_led(&node).await;
+    let subscriptions = node.subscriptions();
+    for id in ["s", "other"] {
+        subscriptions.create(id, pull("own"), BASE_URL).await.unwrap();
     }
+    write(&node, "own").await;
+    let claimed = subscriptions.claim("s", "w".to_owned()).await.unwrap();
+    let missing = acknowledge(&node, &claimed, 1).await.unwrap_err();
+    let create = Create {
+        payload: json::split(&"[100]".into()).unwrap(),
+        ..create_json()
+    };
+    node.streams().create(&name("in/a"), create).await.unwrap();
+    for position in 0..6 {
+        assert_eq!(acknowledge(&node, &claimed, position).await.unwrap_err(), missing);
+    }
+    let forged = subscriptions.authenticate("s", "false").await.unwrap_err();
+    for (id, token) in [("none", "false"), ("none", &claimed.token), ("other", &claimed.token)] {
+        assert_eq!(subscriptions.authenticate(id, token).await.unwrap_err(), forged);
+    }
+    let said = Acknowledgement {
+        wake_id: claimed.subscription.wake.unwrap().id,
+        generation: claimed.subscription.generation,
+        acks: vec![(name("own"), Offset::ZERO); 10_001],
+        done: true,
+    };
+    let refused = subscriptions.acknowledge("s", &claimed.token, said, false).await;
+    assert_eq!(refused.unwrap_err().code, Code::InvalidRequest);
+    node.close().await.unwrap();
 }

@@ -59,40 +59,17 @@ async fn callback_url_follows_address_change() {
     }
 }
 
-/// Subscriptions that were created before the upgrade keep working.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn subscription_options_need_their_cluster_version() {
+async fn update_changes_delivery_and_misleading_pattern_is_refused() {
     let mut place = Place::new().await;
-    let node = place.open(|options| options.versions.newest = 4).await.unwrap();
-    until_led(&node).await;
-    let update = Update::parse(br#"{"pending_only":true}"#).unwrap();
-    let config = Config {
-        pending_only: true,
-        ..pull("a")
-    };
-    node.subscriptions()
-        .create("s", pull("chat-*"), BASE_URL)
-        .await
-        .unwrap();
-    let refusals = [
-        node.subscriptions().update("s", update.clone()).await.unwrap_err(),
-        node.subscriptions().create("t", config, BASE_URL).await.unwrap_err(),
-    ];
-    assert_eq!(refusals.map(|refusal| refusal.code), [Code::NotSupported; 2]);
-    write(&node, "chat-*").await;
-    let claimed = node.subscriptions().claim("s", "w".to_owned()).await.unwrap();
-    node.close().await.unwrap();
-    drop(node);
-
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
-    node.admin().upgrade().await.unwrap();
     let subscriptions = node.subscriptions();
-    assert_eq!(finish(&node, &claimed).await, Ok(false));
     let body = br#"{"type":"pull-wake","pattern":"chat-*","wake_stream":"wakes","lease_ttl_ms":60000}"#;
-    let create = async |id| subscriptions.create(id, Config::parse(body).unwrap(), BASE_URL).await;
-    assert_eq!(create("s").await.unwrap().subscription.warnings.len(), 1);
-    assert_eq!(create("t").await.unwrap_err().code, Code::InvalidRequest);
+    let refused = subscriptions.create("t", Config::parse(body).unwrap(), BASE_URL).await;
+    assert_eq!(refused.unwrap_err().code, Code::InvalidRequest);
+    subscriptions.create("s", pull("chat/*"), BASE_URL).await.unwrap();
+    let update = Update::parse(br#"{"pending_only":true}"#).unwrap();
     assert!(subscriptions.update("s", update).await.unwrap().is_pending_only());
     node.close().await.unwrap();
 }

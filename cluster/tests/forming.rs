@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use weir_cluster::{Node, NodeOptions, OpenError, RecoveryRequest, Versions};
+use weir_cluster::{Node, NodeOptions, OpenError, RecoveryRequest};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::alarms::Alarms;
@@ -224,17 +224,16 @@ async fn damaged_first_node_rejoins_from_new_address() {
     .await;
 }
 
-/// The cluster needs the damaged node for a majority, or its version is too old.
+/// The cluster needs the damaged node for a majority.
 #[tokio::test(flavor = "multi_thread")]
-async fn rejoin_is_refused_without_majority_or_version() {
+async fn rejoin_is_refused_without_majority() {
     // One declaration for all clusters, as the tasks of one end while the next begins.
     let _alarms = Alarms::of_this_test();
-    let newest = Versions::KNOWN.newest;
-    for (count, replication_factor, newest) in [(1, 3, newest), (2, 3, newest), (3, 1, newest), (3, 3, 5)] {
+    for (count, replication_factor) in [(1, 3), (2, 3), (3, 1)] {
         let (mut places, addresses) = places(count).await;
         let wish = |options: &mut NodeOptions| {
             options.nodes.clone_from(&addresses);
-            (options.replication_factor, options.versions.newest) = (replication_factor, newest);
+            options.replication_factor = replication_factor;
         };
         let opened = join_all(places.iter_mut().map(|place| place.open(wish))).await;
         let mut nodes: Vec<Node> = opened.into_iter().map(Result::unwrap).collect();

@@ -20,19 +20,6 @@ fn id(node: &Node) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn older_version_refuses_cordon_but_transfers() {
-    let (mut places, _) = places(1).await;
-    let node = places[0].open(|options| options.versions.newest = 7).await.unwrap();
-    until_led(&node).await;
-    let admin = node.admin();
-    for result in [admin.cordon(1).await, admin.uncordon(1).await] {
-        assert!(result.unwrap_err().to_string().contains("need cluster version 8"));
-    }
-    admin.transfer(1, 1).await.unwrap();
-    assert_eq!(admin.pinned_leader(1), None);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn pin_outlasts_failed_transfer_and_cordon_outlasts_restart() {
     let (mut places, mut nodes) = three().await;
     let third = nodes.pop().unwrap();

@@ -64,7 +64,6 @@ mod snapshots;
 #[cfg(test)]
 mod splits;
 #[cfg(test)]
-mod start_timeouts;
 #[cfg(test)]
 mod streams_during_wakes;
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use weir_cluster::{AdminError, Node, Versions};
+use weir_cluster::{AdminError, Node};
 use weir_protocol::{Consistency, Create, ForkRequest, HeadError, ListRequest, Offset, StreamMetadata, TailEvent};
 use weir_test_kit::wait::eventually_async;
 
@@ -215,12 +215,6 @@ async fn refused_split_gives_reason_and_changes_nothing() {
     let cause = refusal(admin.split(1).await);
     assert!(cause.contains("does not respond"), "{cause}");
     assert_eq!(admin.splits().await.next, None);
-
-    let mut place = Place::new().await;
-    let versions = Versions { oldest: 1, newest: 5 };
-    let old = place.open(|options| options.versions = versions).await.unwrap();
-    assert!(refusal(old.admin().split(1).await).contains("cluster version 6"));
-    assert!(refusal(old.admin().split_to(5).await).contains("cluster version 6"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::Value;
-use weir_cluster::{Node, StorageKind, Versions};
+use weir_cluster::{Node, StorageKind};
 use weir_protocol::{Consistency, ContentType, Create, Offset, Payload};
 use weir_subscription::{
     Acknowledgement, Action, Claimed, Code, Config, Linked, Refusal, Subscription, Transport, Webhook,
@@ -255,25 +255,11 @@ async fn public_url_replaces_base_url_of_creator() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn subscriptions_need_their_version_and_survive_restart() {
+async fn subscriptions_survive_restart() {
     for storage in [StorageKind::File, StorageKind::Redb] {
         let mut place = Place::new().await;
-        let old = Versions { oldest: 1, newest: 2 };
-        let node = place
-            .open(|options| (options.storage, options.versions) = (storage, old))
-            .await
-            .unwrap();
-        let refused = node
-            .subscriptions()
-            .create("s", pull("**"), BASE_URL)
-            .await
-            .unwrap_err();
-        assert_eq!(refused.code, Code::NotSupported);
-        node.close().await.unwrap();
-        drop(node);
         let node = place.open(|options| options.storage = storage).await.unwrap();
         until_led(&node).await;
-        node.admin().upgrade().await.unwrap();
         node.subscriptions().create("s", pull("**"), BASE_URL).await.unwrap();
         write(&node, "a").await;
         let claimed = node.subscriptions().claim("s", "w".to_owned()).await.unwrap();

@@ -8,7 +8,9 @@ use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_consensus::peer::{Method, Status};
 use weir_consensus::raft::{LeaderHint, RaftSettings, Replica, ReplicaOptions};
 use weir_proto::raft as pb;
-use weir_storage::MemoryStorage;
+use weir_storage::command::{Batch, Upgrade};
+use weir_storage::contract::Storage as _;
+use weir_storage::{MemoryStorage, Moment, RulesVersion};
 
 use super::remote::World;
 use crate::group::{Group, LocalReplica, StoreKind, StreamsState};
@@ -16,7 +18,10 @@ use crate::limits::{LEADER_PAUSE, READ_TIMEOUT};
 
 /// One of two replicas. It learns of no leader by itself.
 async fn open_replica(group: &Group) -> Arc<LocalReplica> {
-    let machine = StreamsState::open(Arc::new(MemoryStorage::new()), StoreKind::Fixed, Arc::default()).unwrap();
+    let store = MemoryStorage::new();
+    let switch = Batch::of([Upgrade::new(RulesVersion::NEWEST)], Moment::default());
+    store.apply(switch).unwrap();
+    let machine = StreamsState::open(Arc::new(store), StoreKind::Fixed, Arc::default()).unwrap();
     let machine = Arc::new(machine);
     let opened = Replica::open(ReplicaOptions {
         guards: Default::default(),

@@ -14,6 +14,7 @@ use weir_budget::Client;
 use weir_consensus::limits::{LEADER_CHECK_INTERVAL, MAX_GROUP_REMOTE_READS};
 use weir_consensus::peer::{Addresses, Dispatch, Incoming, Method, Network, Peers, Reply, Status, TrafficClass, serve};
 use weir_consensus::raft::Rounds;
+use weir_consensus::version::{Compatibility, Versions};
 use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk};
 use weir_proto::peer::Frame;
 use weir_protocol::{Consistency, HeadFailure, StreamFault, StreamName};
@@ -119,6 +120,8 @@ pub(crate) fn journal_options() -> Options {
 pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContext {
     let (rounds, group_commit) = Rounds::new(std::time::Duration::ZERO);
     tokio::spawn(group_commit);
+    let versions = Compatibility::default();
+    versions.note_running(Versions::KNOWN.newest);
     NodeContext {
         health: Arc::default(),
         recent: Default::default(),
@@ -126,7 +129,7 @@ pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContex
         rounds,
         cold_tier: Tier::new(None, String::new(), 0, Duration::ZERO),
         time: Arc::new(ClusterTime::new(Arc::new(SystemClock))),
-        versions: Arc::default(),
+        versions: Arc::new(versions),
         standing: Arc::default(),
         peers: Arc::new(Peers::new(
             CLUSTER.to_owned(),
