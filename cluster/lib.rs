@@ -5,7 +5,6 @@
 //!
 //! | layer | module | contents |
 //! |---|---|---|
-//! | 13 | `compat` | released items, as adapters |
 //! | 12 | `node` | a node's lifecycle; dispatches the requests of other nodes |
 //! | 11 | `admin` | what operators see and do; a node's metrics |
 //! | 10 | `erasure` | erasing deleted data from files and objects |
@@ -50,7 +49,6 @@ mod admin;
 mod background;
 mod backup;
 mod codec;
-mod compat;
 mod control;
 mod copy;
 mod disk;
@@ -102,15 +100,17 @@ pub mod points {
     };
 }
 pub use backup::ListedPoint;
-pub use control::{BootstrapError, CommandError, DiskError, IdentityError, SharedSettings, SplitOptions, UpgradeError};
+pub use control::{
+    BootstrapError, CommandError, DiskError, IdentityError, OwnSettings, SharedSettings, SplitOptions, UpgradeError,
+};
 pub use node::{
-    CloseError, MemoryBudget, Node, NodeOptions, NodeSetup, OpenError, Platform, Probe, Replay, ReplayedProposal,
+    CloseError, MemoryBudget, Node, NodeOptions, OpenError, Platform, Probe, Replay, ReplayedProposal, RestoreHook,
     StepJournal, SubscriptionWork, Threads,
 };
 pub use recovery::{RecoveryReport, RecoveryRequest};
 pub use repair::RepairOptions;
 pub use replicas::StorageKind;
-pub use subscription::NextKey;
+pub use subscription::{DeliveryOptions, NextKey};
 pub use tier::{LostRange, LostStream, TierOptions};
 pub use time::SystemClock;
 pub use weir_consensus::peer::{Connect, Connection, Network, PeerListener};

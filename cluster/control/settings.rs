@@ -26,9 +26,9 @@ pub struct SharedSettings {
     pub secrets: BTreeMap<String, Vec<u8>>,
 }
 
-/// Reads a node's settings. Secrets change while it runs.
+/// Reads a node's settings. Secrets change while it runs. It must not block.
 #[derive(Clone, Default)]
-pub(crate) struct OwnSettings(pub(crate) Option<Arc<dyn Fn() -> SharedSettings + Send + Sync>>);
+pub struct OwnSettings(pub Option<Arc<dyn Fn() -> SharedSettings + Send + Sync>>);
 
 impl OwnSettings {
     /// Without settings, the program around the node is taken to do its own authentication.

@@ -13,11 +13,7 @@ use crate::limits::LEADER_PAUSE;
 use crate::replicas::{GROUPS_DIR, StorageKind, replica_dir, store_file};
 
 /// Describes this node for bootstrapping or joining a cluster.
-pub(super) fn describe_node(
-    options: &NodeOptions,
-    chooses_groups: bool,
-    identity: &Identity,
-) -> Result<NodeDescription, OpenError> {
+pub(super) fn describe_node(options: &NodeOptions, identity: &Identity) -> Result<NodeDescription, OpenError> {
     let address = |text: &str| {
         let parsed = text.parse::<weir_meta::Address>();
         parsed.map_err(|error| OpenError::Address(text.to_owned(), error))
@@ -35,14 +31,14 @@ pub(super) fn describe_node(
         },
         listed: options.nodes.clone(),
         join: options.join.clone(),
-        discover: Vec::new(),
+        discover: options.discover.clone(),
         // Forks between groups need redb. On a single node, several groups would gain nothing anyway.
         groups: if options.storage == StorageKind::Redb {
             options.groups
         } else {
             1
         },
-        chooses_groups: chooses_groups && options.storage == StorageKind::Redb,
+        chooses_groups: options.splits.chooses_groups && options.storage == StorageKind::Redb,
         replication_factor: options.replication_factor,
         newest_version: options.versions.newest,
     })

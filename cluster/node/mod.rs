@@ -12,7 +12,7 @@
 //! | `rejoin` | Rejoins as a new node when the files are damaged |
 //! | `restart` | Asks for a restart when the node's identity changes |
 //! | `readmit` | Decides whether another damaged node may rejoin |
-//! | `attempts` | Lets a node start again on the same peer port |
+//! | `shared_port` | Lets a node start again on the same peer port |
 //! | `journal` | Opens the journal |
 //! | `journal_volume` | Watches over a journal that has a volume of its own |
 //! | `memory_journal` | Keeps a journal small that is in memory |
@@ -26,7 +26,6 @@
 //! | `platform`, `probe` | For simulations: what they replace, and what they inspect |
 
 mod announce;
-mod attempts;
 mod bootstrap;
 mod data_directory;
 mod disk_load;
@@ -47,6 +46,7 @@ mod probe;
 mod readmit;
 mod rejoin;
 mod restart;
+mod shared_port;
 mod tasks;
 
 use std::sync::Arc;
@@ -59,7 +59,7 @@ use weir_consensus::raft::Replica;
 use weir_journal::Journal;
 use weir_protocol::Clock;
 use weir_protocol::api::StreamApi;
-use weir_subscription::Transport;
+use weir_subscription::api::SubscriptionApi;
 
 use crate::admin::Admin;
 use crate::control::MetaGroupState;
@@ -71,7 +71,7 @@ use crate::subscription::Service;
 use crate::time::ClusterTime;
 
 pub use memory::MemoryBudget;
-pub use options::{CloseError, NodeOptions, NodeSetup, OpenError};
+pub use options::{CloseError, NodeOptions, OpenError, RestoreHook};
 pub use platform::{Platform, StepJournal, Threads};
 pub use probe::{Probe, Replay, ReplayedProposal, SubscriptionWork};
 
@@ -101,33 +101,22 @@ const CONCURRENT_CLOSES: usize = 32;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Internal: the streams, for the HTTP front end.
-    #[doc(hidden)]
+    /// The streams, for the HTTP front end.
     #[must_use]
-    pub fn stream_api(&self) -> Arc<dyn StreamApi> {
+    pub fn streams(&self) -> Arc<dyn StreamApi> {
         Arc::new(EpochStreams::new(Arc::clone(&self.streams), self.meta_machine.states()))
+    }
+
+    /// The subscriptions, for the HTTP front end.
+    #[must_use]
+    pub fn subscriptions(&self) -> Arc<dyn SubscriptionApi> {
+        Arc::clone(&self.subscriptions) as Arc<dyn SubscriptionApi>
     }
 
     /// Replaces the default [`RepairOptions`].
     pub fn configure_repairs(&self, options: RepairOptions) {
         self.admin.repairs.configure(options);
         *self.admin.tier.scrub_interval.lock() = options.scrub_interval;
-    }
-
-    /// Sets the transport that posts webhooks. Without one, subscriptions that need it are refused.
-    pub fn post_webhooks_by(&self, transport: Arc<dyn Transport>) {
-        self.subscriptions.set_transport(transport);
-    }
-
-    /// Sets the base URL of all streams, which subscriptions send to clients and receivers. Without it, each subscription uses
-    /// the URL through which it was created.
-    pub fn name_root(&self, base_url: String) {
-        self.subscriptions.set_base_url(base_url);
-    }
-
-    /// Sets the scheme of the nodes' ports for clients, `http` or `https`, for callbacks that go directly to a node.
-    pub fn set_client_scheme(&self, scheme: &'static str) {
-        self.subscriptions.set_client_scheme(scheme);
     }
 
     #[cfg(test)]

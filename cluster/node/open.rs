@@ -7,12 +7,12 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore, watch as signal};
 use weir_budget::{Kind, Pool};
 use weir_consensus::blocking::blocking;
+use weir_consensus::peer::PeerListener;
 use weir_consensus::raft::{LogRoom, RaftSettings, Rounds};
 use weir_journal::Journal;
 use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
 
-use super::attempts::Attempts;
 use super::bootstrap::{
     bootstrap_cluster, check_restored_auth, check_restored_stores, complete_restored, describe_node, wait_for_state,
 };
@@ -26,11 +26,12 @@ use super::journal_volume::check_mounted;
 use super::memory::MemoryBudget;
 use super::memory_journal;
 use super::meta_replica::{Meta, open_machine};
-use super::options::{Failure, NodeOptions, NodeSetup, OpenError};
+use super::options::{Failure, NodeOptions, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
 use super::peer_links::PeerLinks;
 use super::rejoin::{Intent, Rejoiner, rejoin};
 use super::restart::Restart;
+use super::shared_port::SharedPort;
 use super::tasks::{Tasks, first_failure};
 use super::{Node, Threads, force_new_cluster};
 use crate::background::Supervisor;
@@ -48,64 +49,55 @@ use crate::replicas::{
 };
 use crate::split::Splitter;
 use crate::streams::ClusterStreams;
-use crate::subscription::Service;
+use crate::subscription::{DeliveryOptions, Service};
 use crate::tier::{Tier, TierOptions};
 
 impl Node {
     /// Opens a node. The first start bootstraps or joins a cluster. Later ones recover the node's state, also after a crash.
     /// A node whose journal, identity or meta state is damaged rejoins as a new node, if its groups can do without it.
     /// Waits for other nodes where necessary. Must be called within a tokio runtime.
-    pub async fn open(options: impl Into<NodeSetup>) -> Result<Self, OpenError> {
-        Self::open_as(options.into(), false).await
+    // Boxed, so that it is compiled here, and not in every crate that awaits it.
+    pub fn open(options: NodeOptions, peer_listener: PeerListener) -> BoxFuture<'static, Result<Self, OpenError>> {
+        Box::pin(Self::open_or_rejoin(options, peer_listener))
     }
 
-    /// Opens a node as a new cluster of its own, after the other nodes lost their disks for good. Writes that this node had
-    /// not received are lost. The other nodes cannot come back, but new nodes can join.
-    ///
-    /// # Errors
-    /// [`OpenError`]; also when another node of the cluster responds.
-    pub async fn open_as_new_cluster(options: impl Into<NodeSetup>) -> Result<Self, OpenError> {
-        Self::open_as(options.into(), true).await
-    }
-
-    /// Boxed, so that it is compiled here, and not in every crate that awaits it.
-    fn open_as(setup: NodeSetup, forces_new_cluster: bool) -> BoxFuture<'static, Result<Self, OpenError>> {
-        Box::pin(Self::open_or_rejoin(setup, forces_new_cluster))
-    }
-
-    async fn open_or_rejoin(setup: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
-        setup.options.platform.threads.enter();
-        if setup.options.storage != StorageKind::Memory {
-            check_mounted(&*setup.options.platform.disk, &setup.options.data_dir)?;
-            check_may_switch(&setup.options)?;
+    async fn open_or_rejoin(options: NodeOptions, listener: PeerListener) -> Result<Self, OpenError> {
+        options.platform.threads.enter();
+        if options.storage != StorageKind::Memory {
+            check_mounted(&*options.platform.disk, &options.data_dir)?;
+            check_may_switch(&options)?;
         }
         // Only redb is replicated.
-        if setup.options.storage != StorageKind::Redb {
-            let opened = Self::attempt(setup, forces_new_cluster, false).await;
+        if options.storage != StorageKind::Redb {
+            let opened = Self::attempt(options, listener, false).await;
             return opened.map_err(Failure::into_error);
         }
-        let mut attempts = Attempts::new(setup)?;
-        let interrupted = Intent::load(attempts.options())?;
-        let (cause, intent) = match interrupted {
+        let port = SharedPort::new(listener)?;
+        let (cause, intent) = match Intent::load(&options)? {
             Some(intent) => (OpenError::Replica(intent.cause.clone()), Some(intent)),
-            None => match Box::pin(Self::attempt(attempts.next_setup()?, forces_new_cluster, false)).await {
+            None => match Box::pin(Self::attempt(options.clone(), port.listener()?, false)).await {
                 Err(Failure::Damage(cause)) => {
-                    let intent = Intent::new(attempts.options(), &cause);
+                    let intent = Intent::new(&options, &cause);
                     (cause, intent)
                 }
                 opened => return opened.map_err(Failure::into_error),
             },
         };
         let Some(intent) = intent else { return Err(cause) };
-        if !Box::pin(rejoin(attempts.next_setup()?, intent, forces_new_cluster)).await? {
+        if !Box::pin(rejoin(&options, port.listener()?, intent)).await? {
             return Err(cause);
         }
-        let opened = Box::pin(Self::attempt(attempts.next_setup()?, false, true)).await;
+        let as_member = NodeOptions {
+            forces_new_cluster: false,
+            restore: None,
+            ..options
+        };
+        let opened = Box::pin(Self::attempt(as_member, port.listener()?, true)).await;
         opened.map_err(Failure::into_error)
     }
 
-    async fn attempt(setup: NodeSetup, forces_new_cluster: bool, has_rejoined: bool) -> Result<Self, Failure> {
-        let mut opening = Opening::join(setup, forces_new_cluster).await?;
+    async fn attempt(options: NodeOptions, listener: PeerListener, has_rejoined: bool) -> Result<Self, Failure> {
+        let mut opening = Opening::join(options, listener).await?;
         let recovered = opening.recover().await?;
         let services = opening.serve_peers(&recovered);
         match opening.open_replicas(&recovered, &services).await {
@@ -142,6 +134,7 @@ struct Opening {
     /// The most that the settings allow.
     log_room: LogRoom,
     tier: Option<TierOptions>,
+    delivery: DeliveryOptions,
     flush_requested: Arc<Notify>,
     space: Arc<DiskSpace>,
     threads: Threads,
@@ -178,17 +171,9 @@ struct Services {
 
 impl Opening {
     /// Opens the data directory and the peer port. On the first start, finds or forms a cluster.
-    async fn join(setup: NodeSetup, is_force_requested: bool) -> Result<Self, OpenError> {
-        let NodeSetup {
-            options,
-            memory,
-            tier,
-            restore,
-            mut splits,
-            settings,
-            discover,
-            keeps_log_for_absent_members,
-        } = setup;
+    async fn join(options: NodeOptions, listener: PeerListener) -> Result<Self, OpenError> {
+        let memory = options.memory;
+        let mut splits = options.splits;
         if options.storage != StorageKind::Redb {
             splits.automatic = None;
         }
@@ -197,24 +182,21 @@ impl Opening {
         }
         let threads = options.platform.threads.clone();
         let mut data_dir = DataDirectory::open(&options)?;
-        let description = NodeDescription {
-            discover,
-            ..describe_node(&options, splits.chooses_groups, &data_dir.identity)?
-        };
+        let description = describe_node(&options, &data_dir.identity)?;
         let mut force_marker = None;
-        if force_new_cluster::is_due(&data_dir, is_force_requested)? {
+        if force_new_cluster::is_due(&data_dir, options.forces_new_cluster)? {
             force_marker = ForceMarker::of(&data_dir);
         }
         let was_member = data_dir.identity.member.is_some();
         let flush_requested = Arc::default();
-        let stores = store_options(&options, &data_dir, memory, Arc::clone(&flush_requested));
+        let stores = store_options(&options, &data_dir, Arc::clone(&flush_requested));
         let (stop, stopped) = signal::channel(false);
         let space = Arc::new(data_dir.space());
         let supervisor = Supervisor::default();
         let until_stopped = supervisor.until(stopped.clone());
         until_stopped.spawn("disk-reserve", Arc::clone(&space), DiskSpace::run);
 
-        let node_state = NodeState::of(&options, settings);
+        let node_state = NodeState::of(&options);
         let standing = &node_state.standing;
         if let Some(member) = &data_dir.identity.member {
             standing.load(member.node.0, data_dir.standing_files(member));
@@ -228,9 +210,14 @@ impl Opening {
             node_state.clone(),
             memory,
         );
-        endpoint.open(options.peer_listener, &stopped, &supervisor);
+        endpoint.open(listener, &stopped, &supervisor);
         let member = data_dir
-            .ensure_membership(&description, &options.platform.network, &node_state, restore)
+            .ensure_membership(
+                &description,
+                &options.platform.network,
+                &node_state,
+                options.restore.clone(),
+            )
             .await?;
         check_restored_auth(&data_dir, node_state.settings.has_auth())?;
         check_restored_stores(&data_dir, &member)?;
@@ -239,11 +226,6 @@ impl Opening {
         }
         endpoint.set_member(&member);
         tracing::info!(cluster = %member.cluster, node = %member.node, "this node belongs to a cluster");
-        let log_room = if keeps_log_for_absent_members {
-            LogRoom::ForMembers
-        } else {
-            LogRoom::ForCopies
-        };
         let peers = PeerLinks::with(&member, &options.platform.network, &node_state, memory);
         Ok(Self {
             data_dir,
@@ -254,8 +236,9 @@ impl Opening {
             peers,
             stores,
             memory,
-            log_room,
-            tier,
+            log_room: options.log_room(),
+            tier: options.tier,
+            delivery: options.delivery,
             flush_requested,
             space,
             threads,
@@ -577,7 +560,11 @@ impl Opening {
         self.watch_identity(&recovered, &services, &restart);
         let Recovered { journal, meta, .. } = recovered;
         let Services { manager, streams, .. } = services;
-        let subscriptions = Arc::new(Service::new(Arc::clone(&streams), meta.machine.states()));
+        let subscriptions = Arc::new(Service::new(
+            Arc::clone(&streams),
+            meta.machine.states(),
+            self.delivery.clone(),
+        ));
         let supervisor = self.until_stopped();
         let tasks = Tasks {
             new_node: self.description.node,
@@ -619,17 +606,12 @@ impl Opening {
     }
 }
 
-fn store_options(
-    options: &NodeOptions,
-    data_dir: &DataDirectory,
-    memory: MemoryBudget,
-    flush_requested: Arc<Notify>,
-) -> StoreOptions {
+fn store_options(options: &NodeOptions, data_dir: &DataDirectory, flush_requested: Arc<Notify>) -> StoreOptions {
     StoreOptions {
         kind: options.storage,
         dir: data_dir.dir.join(GROUPS_DIR),
         cache_bytes: options.cache_bytes,
-        memtables: MemtableBudget::new(memory.memtable_bytes(), move || flush_requested.notify_one()),
+        memtables: MemtableBudget::new(options.memory.memtable_bytes(), move || flush_requested.notify_one()),
         prefetcher: Prefetcher::new(),
         settings: RaftSettings {
             heartbeat: options.heartbeat,

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error;
-use weir_consensus::peer::PeerListener;
-use weir_consensus::raft::ADVICE;
+use weir_consensus::raft::{ADVICE, LogRoom};
 use weir_consensus::version::Versions;
 use weir_meta::NodeUuid;
 use weir_protocol::Clock;
@@ -14,14 +13,17 @@ use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::Platform;
 use super::memory::MemoryBudget;
-use crate::control::{BootstrapError, DiskError, IdentityError, OwnSettings, SharedSettings, SplitOptions};
+use crate::control::{BootstrapError, DiskError, IdentityError, OwnSettings, SplitOptions};
 use crate::replicas::StorageKind;
+use crate::subscription::DeliveryOptions;
 use crate::tier::TierOptions;
+use crate::time::SystemClock;
 
 /// Whoever sets [`NodeOptions::keep_log_bytes`] below this wants a short log, also while a member is away.
 const DEFAULT_KEEP_LOG_BYTES: u64 = 64 << 20;
 
 /// How to open a node.
+#[derive(Clone)]
 pub struct NodeOptions {
     /// The storage backend.
     pub storage: StorageKind,
@@ -29,10 +31,10 @@ pub struct NodeOptions {
     pub data_dir: PathBuf,
     /// Memory for the backend's page cache, in bytes.
     pub cache_bytes: usize,
+    /// Sizes the node's memtables, journal and peer buffers.
+    pub memory: MemoryBudget,
     /// The machine's clock.
     pub clock: Arc<dyn Clock>,
-    /// Accepts connections from other nodes.
-    pub peer_listener: PeerListener,
     /// Address of this node for other nodes, as `host:port`.
     pub peer_address: String,
     /// Address of this node for clients.
@@ -46,8 +48,18 @@ pub struct NodeOptions {
     pub nodes: Vec<String>,
     /// Peer addresses of an existing cluster to join. If there are any, the node never forms a new one.
     pub join: Vec<String>,
+    /// Names, each as `host:port`, whose addresses the listed nodes ask before they form a cluster. They wait until all have
+    /// responded, and join a cluster that they find there.
+    pub discover: Vec<String>,
+    /// Whether the node becomes a cluster of its own, after the others have lost their disks for good. Writes that it had not
+    /// received are lost. The start fails while another node of the cluster responds.
+    pub forces_new_cluster: bool,
+    /// Runs where the node would create an empty cluster. A node that belongs to a cluster, or finds one, ignores it.
+    pub restore: Option<RestoreHook>,
     /// Number of groups in a new cluster.
     pub groups: u64,
+    /// When groups are split.
+    pub splits: SplitOptions,
     /// Intended number of replicas per group.
     pub replication_factor: u32,
     /// Interval of a leader's heartbeats.
@@ -58,6 +70,14 @@ pub struct NodeOptions {
     /// times as much, or 512 MiB if that is more. A longer log stays for a copy in progress. Unless this is below 64 MiB, it
     /// also stays for a member that is away, while that is cheaper than a copy.
     pub keep_log_bytes: u64,
+    /// Keeps the log for a member that is away even if `keep_log_bytes` is small, as in tests with small stores.
+    pub always_keeps_log_for_members: bool,
+    /// The cold tier.
+    pub tier: Option<TierOptions>,
+    /// How subscriptions reach their receivers and workers.
+    pub delivery: DeliveryOptions,
+    /// The settings that the node compares with those of the others.
+    pub settings: OwnSettings,
     /// How long all nodes must have supported a newer cluster version before it is raised automatically. Zero: never.
     pub upgrade_after: Duration,
     /// The cluster versions that the node supports: those of the program, unless a test simulates an older one.
@@ -66,91 +86,54 @@ pub struct NodeOptions {
     pub platform: Platform,
 }
 
-impl NodeOptions {
-    /// Sizes the node's memtables, journal and peer buffers for `memory`.
-    #[must_use]
-    pub fn with_memory(self, memory: MemoryBudget) -> NodeSetup {
-        NodeSetup {
-            keeps_log_for_absent_members: self.keep_log_bytes >= DEFAULT_KEEP_LOG_BYTES,
-            options: self,
-            memory,
-            tier: None,
-            restore: None,
-            splits: SplitOptions::default(),
-            settings: OwnSettings::default(),
+/// A node of its own in memory, with the default timing.
+impl Default for NodeOptions {
+    fn default() -> Self {
+        Self {
+            storage: StorageKind::Memory,
+            data_dir: PathBuf::new(),
+            cache_bytes: 16 << 20,
+            memory: MemoryBudget::UNLIMITED,
+            clock: Arc::new(SystemClock),
+            peer_address: "127.0.0.1:4436".to_owned(),
+            client_address: "127.0.0.1:4437".to_owned(),
+            admin_address: "127.0.0.1:4439".to_owned(),
+            zone: String::new(),
+            nodes: Vec::new(),
+            join: Vec::new(),
             discover: Vec::new(),
+            forces_new_cluster: false,
+            restore: None,
+            groups: 1,
+            splits: SplitOptions::default(),
+            replication_factor: 3,
+            heartbeat: Duration::from_millis(300),
+            election_timeout: Duration::from_millis(1500),
+            keep_log_bytes: DEFAULT_KEEP_LOG_BYTES,
+            always_keeps_log_for_members: false,
+            tier: None,
+            delivery: DeliveryOptions::default(),
+            settings: OwnSettings::default(),
+            upgrade_after: Duration::ZERO,
+            versions: Versions::KNOWN,
+            platform: Platform::default(),
         }
     }
 }
 
-/// [`NodeOptions`] with a memory budget, and with the optional parts of a node.
-pub struct NodeSetup {
-    pub(super) options: NodeOptions,
-    pub(super) memory: MemoryBudget,
-    pub(super) tier: Option<TierOptions>,
-    pub(super) restore: Option<RestoreHook>,
-    pub(super) splits: SplitOptions,
-    pub(super) settings: OwnSettings,
-    pub(super) discover: Vec<String>,
-    pub(super) keeps_log_for_absent_members: bool,
-}
-
-/// Fills the data directory for the node with this UUID. It blocks.
-pub(super) type RestoreHook = Box<dyn FnOnce(NodeUuid) -> Result<(), String> + Send>;
-
-impl NodeSetup {
-    /// Gives the node a cold tier.
-    #[must_use]
-    pub fn with_tier(self, tier: Option<TierOptions>) -> Self {
-        Self { tier, ..self }
-    }
-
-    /// Replaces the default [`SplitOptions`].
-    #[must_use]
-    pub fn with_splits(self, splits: SplitOptions) -> Self {
-        Self { splits, ..self }
-    }
-
-    /// Lets the node compare its settings with those of the others. `read` must not block.
-    #[must_use]
-    pub fn with_shared_settings(self, read: impl Fn() -> SharedSettings + Send + Sync + 'static) -> Self {
-        let settings = OwnSettings(Some(Arc::new(read)));
-        Self { settings, ..self }
-    }
-
-    /// Makes the [listed nodes](NodeOptions::nodes) ask every address of these names, each as `host:port`, before they form a
-    /// cluster. They wait until all have responded, and join a cluster that they find there.
-    #[must_use]
-    pub fn with_discover(self, discover: Vec<String>) -> Self {
-        Self { discover, ..self }
-    }
-
-    /// Internal: decides this apart from [`NodeOptions::keep_log_bytes`], for tests with small stores.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_log_for_absent_members(self, keeps: bool) -> Self {
-        Self {
-            keeps_log_for_absent_members: keeps,
-            ..self
-        }
-    }
-
-    /// Runs `restore` where the node would create an empty cluster. It must call [`crate::Restore::run`] with the UUID that it
-    /// gets. A node that belongs to a cluster, or finds one, ignores this.
-    #[must_use]
-    pub fn with_restore(self, restore: impl FnOnce(NodeUuid) -> Result<(), String> + Send + 'static) -> Self {
-        Self {
-            restore: Some(Box::new(restore)),
-            ..self
+impl NodeOptions {
+    /// The most log that these options let a replica keep.
+    pub(super) fn log_room(&self) -> LogRoom {
+        if self.always_keeps_log_for_members || self.keep_log_bytes >= DEFAULT_KEEP_LOG_BYTES {
+            LogRoom::ForMembers
+        } else {
+            LogRoom::ForCopies
         }
     }
 }
 
-impl From<NodeOptions> for NodeSetup {
-    fn from(options: NodeOptions) -> Self {
-        options.with_memory(MemoryBudget::UNLIMITED)
-    }
-}
+/// Fills the data directory for the node with this UUID, by [`crate::Restore::run`]. It blocks.
+pub type RestoreHook = Arc<dyn Fn(NodeUuid) -> Result<(), String> + Send + Sync>;
 
 /// Why a node did not open.
 #[derive(Debug, Error)]

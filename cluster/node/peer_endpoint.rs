@@ -40,14 +40,14 @@ pub(super) struct NodeState {
 }
 
 impl NodeState {
-    pub(super) fn of(options: &NodeOptions, settings: OwnSettings) -> Self {
+    pub(super) fn of(options: &NodeOptions) -> Self {
         Self {
             versions: Arc::new(Compatibility::new(options.versions)),
             time: Arc::new(ClusterTime::new(Arc::clone(&options.clock))),
             health: Arc::default(),
             process: Process::default(),
             standing: Arc::new(Standing::at(options.peer_address.clone())),
-            settings,
+            settings: options.settings.clone(),
         }
     }
 }

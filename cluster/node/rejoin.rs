@@ -19,7 +19,7 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch as signal;
 use weir_consensus::blocking::blocking;
-use weir_consensus::peer::{CallError, Method, Peers, Status};
+use weir_consensus::peer::{CallError, Method, PeerListener, Peers, Status};
 use weir_consensus::raft::ADVICE;
 use weir_journal::Disk;
 use weir_meta::{ClusterId, Command, NewNode, NodeUuid};
@@ -30,7 +30,7 @@ use weir_proto::raft::LogId;
 use super::bootstrap::describe_node;
 use super::data_directory::{DataDirectory, stored_state};
 use super::force_new_cluster;
-use super::options::{NodeOptions, NodeSetup, OpenError};
+use super::options::{NodeOptions, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
 use super::restart::Restart;
 use crate::background::Supervisor;
@@ -138,13 +138,11 @@ impl Intent {
 
 /// Leaves a data directory with the identity of a new member. Waits while the cluster lacks a majority. Returns `false` if
 /// only an operator can help.
-pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool) -> Result<bool, OpenError> {
-    let NodeSetup {
-        options,
-        memory,
-        settings,
-        ..
-    } = setup;
+pub(super) async fn rejoin(
+    options: &NodeOptions,
+    listener: PeerListener,
+    mut intent: Intent,
+) -> Result<bool, OpenError> {
     let mut data_dir = DataDirectory {
         dir: options.data_dir.clone(),
         disk: Arc::clone(&options.platform.disk),
@@ -157,7 +155,10 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         },
     };
     // By forcing a new cluster, the operator has declared this directory the last copy.
-    if !matches!(force_new_cluster::is_due(&data_dir, is_forced), Ok(false)) {
+    if !matches!(
+        force_new_cluster::is_due(&data_dir, options.forces_new_cluster),
+        Ok(false)
+    ) {
         return Ok(false);
     }
     tracing::error!(
@@ -165,12 +166,12 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         "this node's files are damaged; it will rejoin as a new node if its groups have a healthy majority \
          without it"
     );
-    let node_state = NodeState::of(&options, settings);
+    let node_state = NodeState::of(options);
     let versions = Arc::clone(&node_state.versions);
     let client = RejoinClient {
         standing: Arc::clone(&node_state.standing),
         committed: BTreeMap::new(),
-        successor: describe_node(&options, false, &data_dir.identity)?.node,
+        successor: describe_node(options, &data_dir.identity)?.node,
         peers: Arc::new(Peers::new(
             intent.cluster.to_string(),
             0,
@@ -182,13 +183,13 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     // Other nodes learn that the old node is gone, and a node with an empty disk learns that there is a cluster.
     let (_stop, stopped) = signal::channel(false);
     let endpoint = PeerEndpoint::of(
-        hello(&options, &data_dir.identity),
+        hello(options, &data_dir.identity),
         &data_dir.identity,
         node_state,
-        memory,
+        options.memory,
     );
     endpoint.set_cluster(intent.cluster);
-    endpoint.open(options.peer_listener, &stopped, &Supervisor::default());
+    endpoint.open(listener, &stopped, &Supervisor::default());
 
     let old_files = OldFiles::of(&data_dir.disk, &data_dir.dir, intent.uuid);
     let intent_path = data_dir.dir.join(INTENT_FILE);

@@ -11,16 +11,6 @@ use super::Service;
 use super::in_flight::{LOOPBACK, host};
 
 impl Service {
-    /// Sets the public base URL of all streams. Only the first call has an effect.
-    pub(crate) fn set_base_url(&self, base_url: String) {
-        let _ = self.base_url.set(base_url);
-    }
-
-    /// Sets the scheme of this node's client port. Only the first call has an effect.
-    pub(crate) fn set_client_scheme(&self, scheme: &'static str) {
-        let _ = self.client_scheme.set(scheme);
-    }
-
     /// The address to store for a PUT that was sent to `requested`.
     pub(super) fn base_url_to_store(&self, requested: &str, existing: Option<&Subscription>) -> String {
         // A PUT through a port forward, or one without a host, must not replace an address that receivers can reach.
@@ -44,7 +34,7 @@ impl Service {
 
     /// Replaces the stored base URL with the one that clients and receivers should use.
     pub(super) fn resolve_base_url(&self, subscription: &mut Subscription) {
-        if let Some(base_url) = self.base_url.get().cloned().or_else(|| self.node_url(subscription)) {
+        if let Some(base_url) = self.delivery.base_url.clone().or_else(|| self.node_url(subscription)) {
             subscription.base_url = base_url;
         }
     }
@@ -54,7 +44,7 @@ impl Service {
         let context = self.router().context();
         let stored = &subscription.base_url;
         let (scheme, address) = stored.split_once("://").unwrap_or(("http", ""));
-        let scheme = self.client_scheme.get().copied().unwrap_or(scheme);
+        let scheme = self.delivery.client_scheme.unwrap_or(scheme);
         match self.node_at(stored) {
             Some((node, true)) if context.peers.reachability().responds(node) => Some(format!("{scheme}://{address}")),
             None if !subscription.base_url_is_node && !address.is_empty() => None,

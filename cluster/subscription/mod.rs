@@ -59,6 +59,7 @@ mod upkeep;
 mod watch;
 mod webhook;
 
+pub use self::service::DeliveryOptions;
 pub(crate) use duties::spawn;
 pub use keys::NextKey;
 pub(crate) use ops::serve_subscription;

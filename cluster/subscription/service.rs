@@ -44,14 +44,21 @@ impl Deref for Service {
     }
 }
 
+/// How subscriptions reach their receivers and workers.
+#[derive(Clone, Default)]
+pub struct DeliveryOptions {
+    /// Posts webhooks. Without one, subscriptions that need it are refused.
+    pub transport: Option<Arc<dyn Transport>>,
+    /// The public base URL of all streams. Without it, each subscription uses the URL through which it was created.
+    pub base_url: Option<String>,
+    /// The scheme of the nodes' ports for clients, `http` or `https`, for callbacks that go directly to a node.
+    pub client_scheme: Option<&'static str>,
+}
+
 /// What all handles of the service share.
 pub(crate) struct ServiceState {
     pub(crate) streams: Arc<ClusterStreams>,
-    transport: OnceLock<Arc<dyn Transport>>,
-    /// The public base URL of all streams, if configured.
-    pub(super) base_url: OnceLock<String>,
-    /// The scheme of this node's port for clients.
-    pub(super) client_scheme: OnceLock<&'static str>,
+    pub(super) delivery: DeliveryOptions,
     /// The control plane's state, which has the tokens.
     pub(super) states: watch::Receiver<Arc<MetaState>>,
     pub(super) secrets: SecretsCache,
@@ -96,14 +103,16 @@ pub(super) fn missing(id: &str) -> Refusal {
 }
 
 impl Service {
-    pub(crate) fn new(streams: Arc<ClusterStreams>, states: watch::Receiver<Arc<MetaState>>) -> Self {
+    pub(crate) fn new(
+        streams: Arc<ClusterStreams>,
+        states: watch::Receiver<Arc<MetaState>>,
+        delivery: DeliveryOptions,
+    ) -> Self {
         counters::describe();
         let in_flight = InFlight::new(streams.router.context().webhook_memory.limit());
         let state = ServiceState {
             streams,
-            transport: OnceLock::new(),
-            base_url: OnceLock::new(),
-            client_scheme: OnceLock::new(),
+            delivery,
             states,
             secrets: SecretsCache::default(),
             conditions: Mutex::default(),
@@ -139,18 +148,9 @@ impl Service {
         &self.streams.router
     }
 
-    /// Sets the transport for webhooks. Only the first call has an effect.
-    pub(crate) fn set_transport(&self, transport: Arc<dyn Transport>) {
-        let _ = self.transport.set(transport);
-    }
-
     /// The cluster's wall clock, in seconds since 1970.
     pub(super) fn wall_seconds(&self) -> u64 {
         self.router().context().time.wall().as_millis() / 1000
-    }
-
-    pub(super) fn transport(&self) -> Option<&Arc<dyn Transport>> {
-        self.transport.get()
     }
 
     /// Refuses an invalid id, and any request while the node serves no clients.

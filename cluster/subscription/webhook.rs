@@ -37,7 +37,7 @@ enum Attempt {
 impl Service {
     /// Refuses a URL that webhooks may not be posted to.
     pub(super) async fn check_url(&self, url: Option<&str>) -> Result<(), SubscriptionFailure> {
-        match (url, self.transport()) {
+        match (url, &self.delivery.transport) {
             (None, _) => Ok(()),
             (Some(url), Some(transport)) => Ok(transport.check_for(&self.client, url).await?),
             (Some(_), None) => {
@@ -162,7 +162,7 @@ impl Service {
     }
 
     async fn post(&self, subscription: &Subscription, wake: &Wake, webhook: Webhook, permit: &mut Permit) -> Attempt {
-        let Some(transport) = self.transport() else {
+        let Some(transport) = &self.delivery.transport else {
             return Attempt::NotSent("this node does not send webhooks".to_owned());
         };
         let headers = subscription.config.webhook_headers.clone().unwrap_or_default();

@@ -1,6 +1,8 @@
 //! What workers acknowledge.
 
+use weir_budget::Client;
 use weir_cluster::Node;
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{Create, Offset, json};
 use weir_subscription::{Acknowledgement, Claimed, Code, Refusal};
 
@@ -14,7 +16,9 @@ async fn acknowledge(node: &Node, claimed: &Claimed, position: u64) -> Result<bo
         acks: vec![(name("in/a"), Offset::new(position).unwrap())],
         done: false,
     };
-    node.subscriptions().acknowledge("s", &claimed.token, said, false).await
+    node.subscriptions()
+        .acknowledge(Client::node(), "s", &claimed.token, said, false)
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -22,13 +26,23 @@ async fn ack_inside_message_is_refused() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
-    node.subscriptions().create("s", pull("in/*"), BASE_URL).await.unwrap();
+    node.subscriptions()
+        .create(Client::node(), None, "s", pull("in/*"), BASE_URL)
+        .await
+        .unwrap();
     let create = Create {
         payload: json::split(&r#"[{"n":1},{"n":2}]"#.into()).unwrap(),
         ..create_json()
     };
-    node.streams().create(&name("in/a"), create).await.unwrap();
-    let claimed = node.subscriptions().claim("s", "w".to_owned()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("in/a"), create, WriteOptions::default())
+        .await
+        .unwrap();
+    let claimed = node
+        .subscriptions()
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap();
     let tail = claimed.subscription.links["in/a"].seen.tail;
     for position in 1..tail {
         let expected = match position == tail / 2 {
@@ -44,7 +58,10 @@ async fn ack_inside_message_is_refused() {
     let refused = acknowledge(&node, &claimed, offset.position()).await.unwrap_err();
     assert_eq!(refused.code, Code::InvalidOffset);
     // Whoever has no token does not get so far.
-    let refused = node.subscriptions().acknowledge("s", "false", nonsense, false).await;
+    let refused = node
+        .subscriptions()
+        .acknowledge(Client::node(), "s", "false", nonsense, false)
+        .await;
     assert_eq!(refused.unwrap_err().code, Code::TokenInvalid);
     assert_eq!(acknowledge(&node, &claimed, tail).await, Ok(false));
     node.close().await.unwrap();
@@ -57,16 +74,25 @@ async fn refusals_reveal_neither_streams_nor_subscriptions() {
     until_led(&node).await;
     let subscriptions = node.subscriptions();
     for id in ["s", "other"] {
-        subscriptions.create(id, pull("own"), BASE_URL).await.unwrap();
+        subscriptions
+            .create(Client::node(), None, id, pull("own"), BASE_URL)
+            .await
+            .unwrap();
     }
     write(&node, "own").await;
-    let claimed = subscriptions.claim("s", "w".to_owned()).await.unwrap();
+    let claimed = subscriptions
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap();
     let missing = acknowledge(&node, &claimed, 1).await.unwrap_err();
     let create = Create {
         payload: json::split(&"[100]".into()).unwrap(),
         ..create_json()
     };
-    node.streams().create(&name("in/a"), create).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("in/a"), create, WriteOptions::default())
+        .await
+        .unwrap();
     for position in 0..6 {
         assert_eq!(acknowledge(&node, &claimed, position).await.unwrap_err(), missing);
     }
@@ -80,7 +106,9 @@ async fn refusals_reveal_neither_streams_nor_subscriptions() {
         acks: vec![(name("own"), Offset::ZERO); 10_001],
         done: true,
     };
-    let refused = subscriptions.acknowledge("s", &claimed.token, said, false).await;
+    let refused = subscriptions
+        .acknowledge(Client::node(), "s", &claimed.token, said, false)
+        .await;
     assert_eq!(refused.unwrap_err().code, Code::InvalidRequest);
     node.close().await.unwrap();
 }

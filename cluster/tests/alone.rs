@@ -1,8 +1,10 @@
 //! Forcing a new cluster, and disks that must not be used.
 
 use futures_util::future::join_all;
+use weir_budget::Client;
 use weir_cluster::meta::{Command, NodeId};
 use weir_cluster::{DiskError, Node, OpenError};
+use weir_protocol::service::WriteOptions;
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until_led};
@@ -17,7 +19,10 @@ async fn crash(nodes: Vec<Node>) {
 async fn write_everywhere(node: &Node) {
     for number in 0..12 {
         let stream = format!("s{number}");
-        node.streams().create(&name(&stream), create_text()).await.unwrap();
+        node.streams()
+            .create(Client::node(), &name(&stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         append(node, &stream, "kept").await;
     }
 }
@@ -43,7 +48,7 @@ async fn forced_cluster_of_one_survivor_grows_again() {
     // While another node responds, a majority may exist without forcing a new cluster.
     let (survivor, rest) = places.split_at_mut(1);
     let second = rest[0].open(|_| {}).await.unwrap();
-    let refused = survivor[0].open_as_new_cluster(|_| {}).await;
+    let refused = survivor[0].open(|options| options.forces_new_cluster = true).await;
     assert!(
         matches!(refused, Err(OpenError::Disk(DiskError::NotAlone(_)))),
         "{:?}",
@@ -55,7 +60,10 @@ async fn forced_cluster_of_one_survivor_grows_again() {
     })
     .await;
 
-    let alone = survivor[0].open_as_new_cluster(|_| {}).await.unwrap();
+    let alone = survivor[0]
+        .open(|options| options.forces_new_cluster = true)
+        .await
+        .unwrap();
     until_led(&alone).await;
     for number in 0..12 {
         let stream = format!("s{number}");
@@ -80,7 +88,12 @@ async fn forced_cluster_of_one_survivor_grows_again() {
 
     // The order is still in the settings, but is ignored.
     alone.close().await.unwrap();
-    let mut nodes = vec![survivor[0].open_as_new_cluster(|_| {}).await.unwrap()];
+    let mut nodes = vec![
+        survivor[0]
+            .open(|options| options.forces_new_cluster = true)
+            .await
+            .unwrap(),
+    ];
     let join = vec![survivor[0].address.clone()];
     for place in rest.iter_mut() {
         place.wipe();
@@ -163,7 +176,11 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
     });
     let mut nodes = Vec::from_iter(join_all(opened).await.into_iter().map(Result::unwrap));
     eventually_async("it has settled", || async { nodes[0].admin().status().await.settled }).await;
-    nodes[0].streams().create(&name("s"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("s"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     places[0].expect_damage();
     let snapshot = tempfile::tempdir().unwrap();
     nodes.remove(1).close().await.unwrap();

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use weir_budget::Client;
 use weir_cluster::{Node, NodeOptions};
+use weir_protocol::service::WriteOptions;
 use weir_test_kit::wait::eventually_async;
 
 use crate::partition::Partition;
@@ -34,7 +36,11 @@ pub(crate) async fn three_with(wish: impl Fn(usize, &mut NodeOptions)) -> (Vec<P
     for node in &nodes {
         eventually_async("the node is ready", || async { node.admin().is_ready().is_ok() }).await;
     }
-    nodes[1].streams().create(&name("a"), create_text()).await.unwrap();
+    nodes[1]
+        .streams()
+        .create(Client::node(), &name("a"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     let id = blocked.status().await.answered_by;
     eventually_async("the first node leads", || async {
         let _ = blocked.transfer(1, id).await;

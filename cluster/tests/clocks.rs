@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use futures_util::future::join_all;
+use weir_budget::Client;
 use weir_cluster::{Node, NodeStatus, SystemClock};
-use weir_protocol::{Clock, Consistency, Create, CreateStreamResult, HeadError, Lifetime, Payload, Timestamp};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{Clock, Consistency, Create, CreateStreamResult, HeadFailure, Lifetime, Payload, Timestamp};
 
 use weir_subscription::Linked;
 use weir_test_kit::wait::eventually_async;
@@ -49,7 +51,12 @@ async fn lone_start_with_wrong_clock_empties_no_stream() {
     for stream in &streams {
         nodes[0]
             .streams()
-            .create(&name(stream), in_an_hour.clone())
+            .create(
+                Client::node(),
+                &name(stream),
+                in_an_hour.clone(),
+                WriteOptions::default(),
+            )
             .await
             .unwrap();
     }
@@ -73,7 +80,12 @@ async fn lone_start_with_wrong_clock_empties_no_stream() {
     for stream in &streams {
         let created = nodes[1]
             .streams()
-            .create(&name(stream), in_an_hour.clone())
+            .create(
+                Client::node(),
+                &name(stream),
+                in_an_hour.clone(),
+                WriteOptions::default(),
+            )
             .await
             .unwrap();
         assert_eq!(created.status, CreateStreamResult::AlreadyExists);
@@ -111,17 +123,34 @@ async fn join_with_wrong_clock_keeps_cluster_time() {
     until_led(&first).await;
     first
         .streams()
-        .create(&name("hour"), lasting_ms(3_600_000))
+        .create(
+            Client::node(),
+            &name("hour"),
+            lasting_ms(3_600_000),
+            WriteOptions::default(),
+        )
         .await
         .unwrap();
-    first.streams().create(&name("short"), lasting_ms(2_000)).await.unwrap();
+    first
+        .streams()
+        .create(
+            Client::node(),
+            &name("short"),
+            lasting_ms(2_000),
+            WriteOptions::default(),
+        )
+        .await
+        .unwrap();
     let join = vec![addresses[0].clone()];
     let second = places[1].open(move |options| (options.join, options.clock) = (join, Arc::new(Wrong(-DAY_MS))));
     let nodes = [first, second.await.unwrap()];
     for node in &nodes {
         eventually_async("the stream ends on every node", || async {
-            let head = node.streams().head(&name("short"), Consistency::Linearizable).await;
-            matches!(head, Err(HeadError::NotFound))
+            let head = node
+                .streams()
+                .head(Client::node(), &name("short"), Consistency::Linearizable)
+                .await;
+            matches!(head, Err(HeadFailure::NotFound))
         })
         .await;
         assert_eq!(read_all(node, "hour", Consistency::Linearizable).await, "precious");
@@ -149,24 +178,33 @@ async fn pattern_matches_streams_hidden_by_wrong_clock() {
     let clock = Arc::new(Set(Arc::clone(&ahead_ms)));
     let node = place.open(move |options| options.clock = clock).await.unwrap();
     until_led(&node).await;
-    node.streams().create(&name("wakes"), create_json()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
     let in_an_hour = lasting_ms(3_600_000);
-    node.streams().create(&name("in/1"), in_an_hour).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("in/1"), in_an_hour, WriteOptions::default())
+        .await
+        .unwrap();
     let is_there = async || {
         node.streams()
-            .head(&name("in/1"), Consistency::Linearizable)
+            .head(Client::node(), &name("in/1"), Consistency::Linearizable)
             .await
             .is_ok()
     };
     ahead_ms.store(DAY_MS, Ordering::SeqCst);
     eventually_async("the stream is hidden", || async { !is_there().await }).await;
-    let created = node.subscriptions().create("s", pull("in/*"), BASE_URL).await;
+    let created = node
+        .subscriptions()
+        .create(Client::node(), None, "s", pull("in/*"), BASE_URL)
+        .await;
     created.unwrap();
     ahead_ms.store(0, Ordering::SeqCst);
     eventually_async("the stream is back", || async { is_there().await }).await;
     append(&node, "in/1", "news").await;
     eventually_async("the stream wakes the subscription", || async {
-        let links = node.subscriptions().get("s").await.unwrap().links;
+        let links = node.subscriptions().get(Client::node(), "s").await.unwrap().links;
         links.get("in/1").is_some_and(Linked::is_pending)
     })
     .await;

@@ -7,10 +7,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use weir_budget::Client;
 use weir_cluster::meta::{Command, NodeId};
-use weir_cluster::{AdminError, Node, NodeSetup, NotReady, RepairOptions};
+use weir_cluster::{AdminError, Node, NotReady, RepairOptions};
 use weir_journal::{Capacity, Disk, DiskFile, Metadata, RealDisk};
 use weir_protocol::Consistency;
+use weir_protocol::service::WriteOptions;
 use weir_storage::{RealFiles, SparseFile, StoreFiles};
 use weir_test_kit::raft_log::purges_entry;
 use weir_test_kit::wait::eventually_async;
@@ -146,15 +148,15 @@ struct Cluster {
 }
 
 async fn open(place: &mut Place, addresses: &[String], volume: &Arc<Volume>, quota: &Arc<Quota>) -> Node {
-    let options = place.options(|options| {
+    let opened = place.open(|options| {
         options.nodes = addresses.to_vec();
         options.groups = 1;
         options.keep_log_bytes = 64 * 1024;
         options.platform.disk = Arc::clone(volume) as Arc<dyn Disk>;
         options.platform.files = Arc::clone(quota) as Arc<dyn StoreFiles>;
+        options.always_keeps_log_for_members = true;
     });
-    let setup = NodeSetup::from(options.await).with_log_for_absent_members(true);
-    Node::open(setup).await.unwrap()
+    opened.await.unwrap()
 }
 
 impl Cluster {
@@ -169,13 +171,21 @@ impl Cluster {
         let opened = places.iter_mut().zip(&volumes);
         let nodes = join_all(opened.map(|(place, volume)| open(place, &addresses, volume, &quota))).await;
         until_settled(&nodes[0]).await;
-        nodes[0].streams().create(&name("old"), create_text()).await.unwrap();
+        nodes[0]
+            .streams()
+            .create(Client::node(), &name("old"), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         for _ in 0..16 {
             append(&nodes[0], "old", &"x".repeat(MIB as usize / 2)).await;
         }
         let last_old = hosts(&nodes).map(|node| extent(node).0).max().unwrap();
         // A log is purged only up to a checkpoint, and only once a later one exists.
-        nodes[0].streams().create(&name("new"), create_text()).await.unwrap();
+        nodes[0]
+            .streams()
+            .create(Client::node(), &name("new"), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         append_beyond_usual_log(&nodes).await;
         eventually_async("all have purged the old data", || async {
             alarms.count_raft_lines(|line| purges_entry(line, last_old)) == 3

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use weir_budget::Client;
 use weir_cluster::{Node, RepairOptions};
 use weir_protocol::Consistency;
+use weir_protocol::service::WriteOptions;
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{Place, append, create_text, name, places, read_all};
@@ -37,7 +39,11 @@ async fn dead_node_replicas_move_within_zone_unless_disabled() {
         warnings.len() == 1 && warnings[0].contains("more nodes (5) than groups (3)"),
         "{warnings:?}"
     );
-    nodes[0].streams().create(&name("kept"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("kept"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     append(&nodes[0], "kept", "data").await;
 
     replace_after(&nodes, 0);

@@ -1,6 +1,7 @@
 //! The address that receivers get, and the options of subscriptions across an upgrade.
 
 use futures_util::future::join_all;
+use weir_budget::Client;
 use weir_protocol::Offset;
 use weir_subscription::{Acknowledgement, Code, Config, Update};
 use weir_test_kit::wait::eventually_async;
@@ -16,20 +17,34 @@ async fn callback_url_names_live_node() {
         place.open(move |options| {
             options.nodes = addresses;
             options.client_address = format!("node{number}.example:80");
+            options.delivery.client_scheme = Some("https");
         })
     });
     let mut nodes: Vec<_> = join_all(opened).await.into_iter().map(Result::unwrap).collect();
     until_led(&nodes[0]).await;
     let subscriptions = nodes[0].subscriptions();
     let direct = "http://NODE2.example/v1/stream";
-    subscriptions.create("direct", pull("a"), direct).await.unwrap();
+    subscriptions
+        .create(Client::node(), None, "direct", pull("a"), direct)
+        .await
+        .unwrap();
     // The latest PUT counts, unless it came through a port forward.
     for base_url in ["http://old.example/v1/stream", BASE_URL, "http://localhost:9/v1/stream"] {
-        subscriptions.create("proxied", pull("a"), base_url).await.unwrap();
+        subscriptions
+            .create(Client::node(), None, "proxied", pull("a"), base_url)
+            .await
+            .unwrap();
     }
-    let names = async |id, url: &str| subscriptions.get(id).await.is_ok_and(|found| found.base_url == url);
-    eventually_async("the creating node is named", || names("direct", direct)).await;
-    nodes[0].set_client_scheme("https");
+    let names = async |id, url: &str| {
+        subscriptions
+            .get(Client::node(), id)
+            .await
+            .is_ok_and(|found| found.base_url == url)
+    };
+    eventually_async("the creating node is named", || {
+        names("direct", "https://NODE2.example/v1/stream")
+    })
+    .await;
     drop(nodes.pop());
     eventually_async("another node stands in", || {
         names("direct", "https://node0.example:80/v1/stream")
@@ -49,10 +64,13 @@ async fn callback_url_follows_address_change() {
         until_led(&node).await;
         let (subscriptions, url) = (node.subscriptions(), format!("http://{address}/v1/stream"));
         if address.starts_with("old") {
-            subscriptions.create("s", pull("a"), &url).await.unwrap();
+            subscriptions
+                .create(Client::node(), None, "s", pull("a"), &url)
+                .await
+                .unwrap();
         }
         eventually_async("its address is named", || async {
-            subscriptions.get("s").await.unwrap().base_url == url
+            subscriptions.get(Client::node(), "s").await.unwrap().base_url == url
         })
         .await;
         node.close().await.unwrap();
@@ -66,11 +84,22 @@ async fn update_changes_delivery_and_misleading_pattern_is_refused() {
     until_led(&node).await;
     let subscriptions = node.subscriptions();
     let body = br#"{"type":"pull-wake","pattern":"chat-*","wake_stream":"wakes","lease_ttl_ms":60000}"#;
-    let refused = subscriptions.create("t", Config::parse(body).unwrap(), BASE_URL).await;
+    let refused = subscriptions
+        .create(Client::node(), None, "t", Config::parse(body).unwrap(), BASE_URL)
+        .await;
     assert_eq!(refused.unwrap_err().code, Code::InvalidRequest);
-    subscriptions.create("s", pull("chat/*"), BASE_URL).await.unwrap();
+    subscriptions
+        .create(Client::node(), None, "s", pull("chat/*"), BASE_URL)
+        .await
+        .unwrap();
     let update = Update::parse(br#"{"pending_only":true}"#).unwrap();
-    assert!(subscriptions.update("s", update).await.unwrap().is_pending_only());
+    assert!(
+        subscriptions
+            .update(Client::node(), "s", update)
+            .await
+            .unwrap()
+            .is_pending_only()
+    );
     node.close().await.unwrap();
 }
 
@@ -86,13 +115,19 @@ async fn pending_only_claim_omits_quiet_links() {
         ..pull("in/*")
     };
     let subscriptions = nodes[0].subscriptions();
-    subscriptions.create("s", config, BASE_URL).await.unwrap();
+    subscriptions
+        .create(Client::node(), None, "s", config, BASE_URL)
+        .await
+        .unwrap();
     eventually_async("the link is quiet", || async {
-        subscriptions.get("s").await.unwrap().links["in/quiet"].watched
+        subscriptions.get(Client::node(), "s").await.unwrap().links["in/quiet"].watched
     })
     .await;
     append(&nodes[0], "in/busy", "more").await;
-    let claimed = subscriptions.claim("s", "w".to_owned()).await.unwrap();
+    let claimed = subscriptions
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap();
     assert_eq!(Vec::from_iter(claimed.subscription.links.keys()), ["in/busy"]);
     for node in &nodes {
         let said = Acknowledgement {
@@ -102,7 +137,9 @@ async fn pending_only_claim_omits_quiet_links() {
             done: false,
         };
         assert_eq!(
-            node.subscriptions().acknowledge("s", &claimed.token, said, false).await,
+            node.subscriptions()
+                .acknowledge(Client::node(), "s", &claimed.token, said, false)
+                .await,
             Ok(false)
         );
     }

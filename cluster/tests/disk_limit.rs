@@ -8,9 +8,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use redb::StorageBackend;
+use weir_budget::Client;
 use weir_cluster::{MemoryBudget, Node};
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{CreateError, StreamName};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{CreateFailure, StreamName};
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 
@@ -61,10 +63,14 @@ impl StoreFiles for BusyDisk {
 
 async fn refuses_streams(node: &Node) -> bool {
     let stream = name(&uuid::Uuid::new_v4().to_string());
-    let Err(error) = node.streams().create(&stream, create_text()).await else {
+    let Err(error) = node
+        .streams()
+        .create(Client::node(), &stream, create_text(), WriteOptions::default())
+        .await
+    else {
         return false;
     };
-    assert_eq!(error, CreateError::Fault(FaultReason::DiskLimit.fault().into()));
+    assert_eq!(error, CreateFailure::Fault(FaultReason::DiskLimit.fault().into()));
     true
 }
 
@@ -89,12 +95,14 @@ async fn new_streams_are_refused_at_the_limit_and_running_ones_go_on() {
     });
     let (mut places, addresses) = places(3).await;
     let opened = places.iter_mut().map(|place| async {
-        let mut options = place.options(|options| options.nodes.clone_from(&addresses)).await;
-        options.groups = 1;
-        options.replication_factor = 1;
-        options.platform.files = Arc::clone(&disk) as Arc<dyn StoreFiles>;
-        let setup = options.with_memory(MemoryBudget::new(MEMORY_BYTES));
-        Node::open(setup).await.unwrap()
+        let opened = place.open(|options| {
+            options.nodes.clone_from(&addresses);
+            options.groups = 1;
+            options.replication_factor = 1;
+            options.platform.files = Arc::clone(&disk) as Arc<dyn StoreFiles>;
+            options.memory = MemoryBudget::new(MEMORY_BYTES);
+        });
+        opened.await.unwrap()
     });
     let nodes = join_all(opened).await;
     until_led(&nodes[0]).await;
@@ -103,7 +111,11 @@ async fn new_streams_are_refused_at_the_limit_and_running_ones_go_on() {
     disk.is_behind.store(true, Ordering::SeqCst);
     let running = Vec::from_iter((0..1100).map(|number| name(&format!("running/{number}"))));
     for some in running.chunks(100) {
-        let created = join_all(some.iter().map(|stream| streams.create(stream, create_text()))).await;
+        let created = join_all(
+            some.iter()
+                .map(|stream| streams.create(Client::node(), stream, create_text(), WriteOptions::default())),
+        )
+        .await;
         assert!(created.iter().all(Result::is_ok));
     }
     assert!(!refuses_streams(&nodes[0]).await, "the memtables have room");
@@ -116,7 +128,10 @@ async fn new_streams_are_refused_at_the_limit_and_running_ones_go_on() {
     for node in &nodes {
         eventually_async("new streams are refused", || refuses_streams(node)).await;
         append(node, "running/1", "token").await;
-        node.streams().create(&running[1], create_text()).await.unwrap();
+        node.streams()
+            .create(Client::node(), &running[1], create_text(), WriteOptions::default())
+            .await
+            .unwrap();
     }
     nodes[0].admin().status().await;
     assert_eq!(disk_warnings(&nodes[0]), 1);

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use weir_budget::Client;
 use weir_cluster::{Node, NodeOptions};
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{
-    Clock, Consistency, Create, ForkRequest, HeadError, Lifetime, Offset, Payload, Precondition, Retention,
+    Clock, Consistency, Create, ForkRequest, HeadFailure, Lifetime, Offset, Payload, Precondition, Retention,
 };
 use weir_subscription::{Code, Config};
 use weir_test_kit::wait::eventually_async;
@@ -101,15 +103,15 @@ impl Cluster {
         // After a partition, the failure detector may still refuse a read that follows a successful one.
         let last = std::sync::Mutex::new(None);
         eventually_async("the node serves reads", || async {
-            let head = streams.head(&stream, Consistency::Linearizable).await;
-            let is_served = !matches!(head, Err(HeadError::Fault(_)));
+            let head = streams.head(Client::node(), &stream, Consistency::Linearizable).await;
+            let is_served = !matches!(head, Err(HeadFailure::Fault(_)));
             *last.lock().unwrap() = Some(head);
             is_served
         })
         .await;
         match last.into_inner().unwrap().unwrap() {
             Ok(_) => true,
-            Err(HeadError::NotFound) => false,
+            Err(HeadFailure::NotFound) => false,
             Err(error) => panic!("{error}"),
         }
     }
@@ -128,7 +130,10 @@ impl Cluster {
     /// Starts a TTL, an age limit and a lease.
     async fn begin_durations(&self) {
         let node = self.node(0);
-        node.streams().create(&name("ttl"), with_ttl()).await.unwrap();
+        node.streams()
+            .create(Client::node(), &name("ttl"), with_ttl(), WriteOptions::default())
+            .await
+            .unwrap();
         create_aging(node, "age", SECONDS).await;
         begin_lease(node, "s").await;
     }
@@ -146,7 +151,10 @@ impl Cluster {
             assert!(self.has(at, "ttl").await, "the TTL has ended on node {at}");
         }
         assert!(!is_trimmed(node, "age").await, "the age limit has ended");
-        let claimed = node.subscriptions().claim("s", "other".to_owned()).await;
+        let claimed = node
+            .subscriptions()
+            .claim(Client::node(), None, None, "s", "other".to_owned())
+            .await;
         assert_eq!(claimed.err().map(|refusal| refusal.code), Some(Code::AlreadyClaimed));
     }
 
@@ -157,7 +165,10 @@ impl Cluster {
         let node = self.node(0);
         eventually_async("the age limit ends", || is_trimmed(node, "age")).await;
         eventually_async("the lease ends", || async {
-            node.subscriptions().claim("s", "other".to_owned()).await.is_ok()
+            node.subscriptions()
+                .claim(Client::node(), None, None, "s", "other".to_owned())
+                .await
+                .is_ok()
         })
         .await;
         let nodes: Vec<Node> = self.nodes.into_iter().flatten().collect();
@@ -185,25 +196,34 @@ async fn create_aging(node: &Node, stream: &str, seconds: u64) {
         seconds: Some(seconds),
     };
     let (streams, stream) = (node.streams(), name(stream));
-    let created = streams.create_if(&stream, with_message(), retention, Precondition::default());
+    let created = streams.create(Client::node(), &stream, with_message(), options);
     created.await.unwrap();
 }
 
 async fn is_trimmed(node: &Node, stream: &str) -> bool {
     let (streams, stream) = (node.streams(), name(stream));
-    let head = streams.head_windowed(&stream, Consistency::Linearizable).await;
+    let head = streams.head(Client::node(), &stream, Consistency::Linearizable).await;
     head.unwrap().window.earliest > Offset::ZERO
 }
 
 async fn begin_lease(node: &Node, id: &str) {
-    node.streams().create(&name("wakes"), create_json()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
     let config = Config {
         lease_ttl_ms: SECONDS * 1000,
         ..pull(&format!("in/{id}/*"))
     };
-    node.subscriptions().create(id, config, BASE_URL).await.unwrap();
+    node.subscriptions()
+        .create(Client::node(), None, id, config, BASE_URL)
+        .await
+        .unwrap();
     write(node, &format!("in/{id}/a")).await;
-    node.subscriptions().claim(id, "first".to_owned()).await.unwrap();
+    node.subscriptions()
+        .claim(Client::node(), None, None, id, "first".to_owned())
+        .await
+        .unwrap();
 }
 
 /// Two nodes are down for longer than the durations, which begin before the third one is back.
@@ -277,7 +297,12 @@ async fn groups_work_with_clocks_one_hour_apart() {
     cluster.open(&[2]).await;
     let own = cluster.node(2).admin().report().replicas[1].group;
     let ttl = in_group(own, "ttl/");
-    cluster.node(2).streams().create(&name(&ttl), with_ttl()).await.unwrap();
+    cluster
+        .node(2)
+        .streams()
+        .create(Client::node(), &name(&ttl), with_ttl(), WriteOptions::default())
+        .await
+        .unwrap();
     // Otherwise a ping from the partition could fail only later, and make a node refuse requests for a moment.
     cluster.until_all_respond(false).await;
     cluster.partition.heal();
@@ -301,7 +326,10 @@ async fn groups_work_with_clocks_one_hour_apart() {
                 fork: Some(request),
                 ..create_text()
             };
-            node.streams().create(&name(&fork), create).await.unwrap();
+            node.streams()
+                .create(Client::node(), &name(&fork), create, WriteOptions::default())
+                .await
+                .unwrap();
             assert_eq!(read_all(node, &fork, Consistency::Linearizable).await, "first");
         }
     }
@@ -310,8 +338,8 @@ async fn groups_work_with_clocks_one_hour_apart() {
         begin_lease(cluster.node(0), &id).await;
         for at in 0..3 {
             let subscriptions = cluster.node(at).subscriptions();
-            let wake = subscriptions.get(&id).await.unwrap().wake.unwrap();
-            let until = subscriptions.time_of_day_for(&id, wake.lease_until.unwrap()).unwrap();
+            let wake = subscriptions.get(Client::node(), &id).await.unwrap().wake.unwrap();
+            let until = subscriptions.time_of_day(&id, wake.lease_until.unwrap()).unwrap();
             let left = until.as_millis().saturating_sub(cluster.clock.now().as_millis());
             // The nodes allow for the delay of a message when they compare their wall clocks.
             assert!(Duration::from_millis(left).as_secs().abs_diff(SECONDS) < 5, "{left} ms");

@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::join_all;
 use parking_lot::{Condvar, Mutex};
 use redb::StorageBackend;
+use weir_budget::Client;
 use weir_cluster::Node;
+use weir_protocol::service::WriteOptions;
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
@@ -106,7 +108,10 @@ async fn shutdown_closes_groups_concurrently() {
     until_led(&node).await;
     for stream in 0..4 * GROUPS {
         let stream = name(&format!("s/{stream}"));
-        node.streams().create(&stream, create_text()).await.unwrap();
+        node.streams()
+            .create(Client::node(), &stream, create_text(), WriteOptions::default())
+            .await
+            .unwrap();
     }
     disk.0.is_slow.store(true, Ordering::SeqCst);
     node.close().await.unwrap();
@@ -121,7 +126,11 @@ async fn restart_and_shutdown_under_load_log_no_error() {
     let (mut places, mut nodes) = three().await;
     let names: Vec<_> = (0..12).map(|number| name(&number.to_string())).collect();
     for stream in &names {
-        nodes[0].streams().create(stream, create_text()).await.unwrap();
+        nodes[0]
+            .streams()
+            .create(Client::node(), stream, create_text(), WriteOptions::default())
+            .await
+            .unwrap();
     }
     let load = |node: &Node| {
         let streams = node.streams();
@@ -129,7 +138,9 @@ async fn restart_and_shutdown_under_load_log_no_error() {
             let streams = Arc::clone(&streams);
             async move {
                 loop {
-                    let _ = streams.append(&stream, append_text("x")).await;
+                    let _ = streams
+                        .append(Client::node(), &stream, append_text("x"), WriteOptions::default())
+                        .await;
                     tokio::task::yield_now().await;
                 }
             }

@@ -7,8 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use redb::StorageBackend;
+use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::{AppendError, Consistency, Fault};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{AppendFailure, Consistency, Precondition, StreamFault};
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 
@@ -89,7 +91,10 @@ async fn open(place: &mut Place, files: &Files) -> Node {
 }
 
 async fn create(node: &Node, stream: &str) {
-    node.streams().create(&name(stream), create_text()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name(stream), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
 }
 
 async fn until_cause(node: &Node, cause: Option<&str>) {
@@ -109,7 +114,10 @@ async fn quota_refuses_appends_while_reads_deletes_and_restarts_go_on() {
     }
     append(&node, "a", "kept").await;
     files.is_over_quota.store(true, Ordering::Relaxed);
-    node.streams().delete(&name("first")).await.unwrap();
+    node.streams()
+        .delete(Client::node(), &name("first"), Precondition::default())
+        .await
+        .unwrap();
     for is_restarted in [false, true] {
         until_cause(&node, Some("disk-full")).await;
         assert!(node.admin().is_ready().is_ok());
@@ -117,11 +125,17 @@ async fn quota_refuses_appends_while_reads_deletes_and_restarts_go_on() {
             node.admin().report().refuses_writes
         })
         .await;
-        let refused = node.streams().append(&name("a"), append_text("lost")).await;
-        assert_eq!(refused, Err(AppendError::Fault(Fault::StorageFull)));
+        let refused = node
+            .streams()
+            .append(Client::node(), &name("a"), append_text("lost"), WriteOptions::default())
+            .await;
+        assert_eq!(refused, Err(AppendFailure::Fault(StreamFault::StorageFull)));
         assert_eq!(read_all(&node, "a", Consistency::Linearizable).await, "kept");
         if !is_restarted {
-            node.streams().delete(&name("second")).await.unwrap();
+            node.streams()
+                .delete(Client::node(), &name("second"), Precondition::default())
+                .await
+                .unwrap();
             node.close().await.unwrap();
             drop(node);
             node = open(&mut place, &files).await;
@@ -146,7 +160,11 @@ async fn hung_store_makes_a_single_node_unready() {
     let streams = node.streams();
     let writer = tokio::spawn(async move {
         let text = "x".repeat(1 << 20);
-        while streams.append(&name("a"), append_text(&text)).await.is_ok() {}
+        while streams
+            .append(Client::node(), &name("a"), append_text(&text), WriteOptions::default())
+            .await
+            .is_ok()
+        {}
     });
     until_cause(&node, Some("storage-hung")).await;
     writer.abort();

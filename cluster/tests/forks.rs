@@ -1,7 +1,11 @@
 //! Forks between groups with replicas on different nodes. Every node gives the same responses.
 
+use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::{Consistency, Create, CreateStreamResult, ForkRequest, HeadError, Offset, Read, ReadFrom};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{
+    Consistency, Create, CreateStreamResult, ForkRequest, HeadFailure, Offset, Precondition, Read, ReadFrom,
+};
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{append, create_text, name, read_all, scattered};
@@ -18,8 +22,11 @@ fn fork(source: &str, offset: u64, sub_offset: u64) -> Create {
     }
 }
 
-async fn head(node: &Node, stream: &str) -> Result<(), HeadError> {
-    let head = node.streams().head(&name(stream), Consistency::Linearizable).await;
+async fn head(node: &Node, stream: &str) -> Result<(), HeadFailure> {
+    let head = node
+        .streams()
+        .head(Client::node(), &name(stream), Consistency::Linearizable)
+        .await;
     head.map(drop)
 }
 
@@ -27,7 +34,11 @@ async fn head(node: &Node, stream: &str) -> Result<(), HeadError> {
 async fn forks_between_groups_on_different_nodes() {
     let (_places, nodes) = scattered().await;
     let node = |number: usize| &nodes[number % 3];
-    node(0).streams().create(&name("0"), create_text()).await.unwrap();
+    node(0)
+        .streams()
+        .create(Client::node(), &name("0"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     append(node(0), "0", "zero").await;
     // Each fork has the previous one as its source. Ten of them are spread over six groups, so most inherit data from
     // another group.
@@ -36,7 +47,11 @@ async fn forks_between_groups_on_different_nodes() {
         let (source, own) = ((at - 1).to_string(), at.to_string());
         let end = expected.len() as u64;
         let create = fork(&source, end, 0);
-        let created = node(at).streams().create(&name(&own), create.clone()).await.unwrap();
+        let created = node(at)
+            .streams()
+            .create(Client::node(), &name(&own), create.clone(), WriteOptions::default())
+            .await
+            .unwrap();
         assert_eq!(
             (created.status, created.next_offset.position()),
             (CreateStreamResult::Created, end)
@@ -47,7 +62,7 @@ async fn forks_between_groups_on_different_nodes() {
             assert_eq!(read_all(node(number), &own, Consistency::Linearizable).await, expected);
             let again = node(number)
                 .streams()
-                .create(&name(&own), create.clone())
+                .create(Client::node(), &name(&own), create.clone(), WriteOptions::default())
                 .await
                 .unwrap();
             assert_eq!(again.status, CreateStreamResult::AlreadyExists);
@@ -55,7 +70,11 @@ async fn forks_between_groups_on_different_nodes() {
     }
     // A fork of the youngest stream ends inside a message of the oldest.
     let create = fork("9", 0, 3);
-    node(2).streams().create(&name("cut"), create).await.unwrap();
+    node(2)
+        .streams()
+        .create(Client::node(), &name("cut"), create, WriteOptions::default())
+        .await
+        .unwrap();
     for number in 0..3 {
         assert_eq!(read_all(node(number), "cut", Consistency::Eventual).await, "zer");
         let read = Read {
@@ -64,21 +83,33 @@ async fn forks_between_groups_on_different_nodes() {
             consistency: Consistency::Linearizable,
             renews: false,
         };
-        let result = node(number).streams().read(&name("9"), read).await.unwrap();
+        let result = node(number)
+            .streams()
+            .read(Client::node(), &name("9"), read)
+            .await
+            .unwrap();
         let bytes: Vec<u8> = result.into_chunks().concat();
         assert_eq!(bytes, b"ro12");
     }
     for at in 0..10_usize {
-        node(at).streams().delete(&name(&at.to_string())).await.unwrap();
+        node(at)
+            .streams()
+            .delete(Client::node(), &name(&at.to_string()), Precondition::default())
+            .await
+            .unwrap();
     }
-    assert_eq!(head(node(1), "0").await, Err(HeadError::Gone));
+    assert_eq!(head(node(1), "0").await, Err(HeadFailure::Gone));
     assert_eq!(read_all(node(0), "cut", Consistency::Linearizable).await, "zer");
-    node(0).streams().delete(&name("cut")).await.unwrap();
+    node(0)
+        .streams()
+        .delete(Client::node(), &name("cut"), Precondition::default())
+        .await
+        .unwrap();
     // The leaders' background tasks release one source after the other.
     for at in (0..10).rev() {
         let name = at.to_string();
         eventually_async("a hidden source is collected", || async {
-            head(node(at), &name).await == Err(HeadError::NotFound)
+            head(node(at), &name).await == Err(HeadFailure::NotFound)
         })
         .await;
     }

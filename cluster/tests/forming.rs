@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use weir_budget::Client;
 use weir_cluster::{Node, NodeOptions, OpenError, RecoveryRequest};
+use weir_protocol::service::WriteOptions;
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::alarms::Alarms;
@@ -46,7 +48,11 @@ async fn bootstrap_in_any_order_forms_one_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_node_rejoins_with_its_data() {
     let (mut places, mut nodes) = three().await;
-    nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("a"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     append(&nodes[1], "a", "one,").await;
     nodes.remove(2).close().await.unwrap();
     append(&nodes[1], "a", "two,").await;
@@ -63,7 +69,11 @@ async fn restarted_node_rejoins_with_its_data() {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_empty_disk_joins_as_new_node() {
     let (mut places, mut nodes) = three().await;
-    nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("a"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     append(&nodes[0], "a", "kept").await;
     let before = nodes[1].admin().status().await;
     // The first node loses its disk, and must not bootstrap a second cluster.
@@ -198,7 +208,11 @@ fn damage(file: std::path::PathBuf) -> Vec<u8> {
 async fn damaged_first_node_rejoins_from_new_address() {
     let (mut places, addresses) = places(3).await;
     let mut nodes = vec![places[0].open(|_| {}).await.unwrap()];
-    nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("a"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     append(&nodes[0], "a", "kept").await;
     for place in &mut places[1..] {
         let join = addresses[..1].to_vec();

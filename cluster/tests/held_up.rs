@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
+use weir_budget::Client;
 use weir_cluster::Node;
 use weir_protocol::Consistency;
+use weir_protocol::service::WriteOptions;
 use weir_subscription::{Code, Config, Refusal, Transport, Webhook};
 use weir_test_kit::wait::eventually_async;
 
@@ -37,12 +39,15 @@ async fn subscribe(node: &Node, id: &str, stream: &str, wake_stream: &str) {
         wake_stream: Some(wake_stream.to_owned()),
         ..pull("")
     };
-    node.subscriptions().create(id, config, BASE_URL).await.unwrap();
+    node.subscriptions()
+        .create(Client::node(), None, id, config, BASE_URL)
+        .await
+        .unwrap();
 }
 
 async fn until_watching(node: &Node, id: &str) {
     eventually_async("the stream is watched", || async {
-        let subscription = node.subscriptions().get(id).await.unwrap();
+        let subscription = node.subscriptions().get(Client::node(), id).await.unwrap();
         subscription.links.values().all(|link| link.watched)
     })
     .await;
@@ -66,7 +71,10 @@ async fn unresponsive_group_delays_no_other_wakes() {
         panic!("{streams:?}");
     };
     let lost_wakes = &names(node, dead, "", 1)[0];
-    node.streams().create(&name(wakes), create_json()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name(wakes), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
     write(node, stream).await;
     write(node, other).await;
     let healthy = &names(node, alive, "__ds/", 72)[..];
@@ -88,7 +96,11 @@ async fn unresponsive_group_delays_no_other_wakes() {
     until_announced(node, wakes, told).await;
     // The events of all the others come before this one, and have nowhere to go.
     eventually_async("the others are awake", || async {
-        let last = node.subscriptions().get(&stuck[stuck.len() - 1]).await.unwrap();
+        let last = node
+            .subscriptions()
+            .get(Client::node(), &stuck[stuck.len() - 1])
+            .await
+            .unwrap();
         last.wake.is_some()
     })
     .await;
@@ -116,12 +128,27 @@ async fn failed_claim_takes_no_wake() {
     until_watching(node, id).await;
     append(node, &streams[0], "more").await;
     eventually_async("it is awake", || async {
-        node.subscriptions().get(id).await.unwrap().wake.is_some()
+        node.subscriptions()
+            .get(Client::node(), id)
+            .await
+            .unwrap()
+            .wake
+            .is_some()
     })
     .await;
-    let refused = node.subscriptions().claim(id, "w".to_owned()).await.unwrap_err();
+    let refused = node
+        .subscriptions()
+        .claim(Client::node(), None, None, id, "w".to_owned())
+        .await
+        .unwrap_err();
     assert_ne!(refused.code, Code::AlreadyClaimed);
-    let wake = node.subscriptions().get(id).await.unwrap().wake.unwrap();
+    let wake = node
+        .subscriptions()
+        .get(Client::node(), id)
+        .await
+        .unwrap()
+        .wake
+        .unwrap();
     assert_eq!(wake.holder, None);
 }
 
@@ -148,10 +175,13 @@ impl Transport for Receiver {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_webhook_host_delays_no_other_hosts() {
     let mut place = Place::new().await;
-    let node = place.open(|options| options.groups = 1).await.unwrap();
-    until_led(&node).await;
     let receiver = Arc::new(Receiver::default());
-    node.post_webhooks_by(Arc::clone(&receiver) as Arc<dyn Transport>);
+    let opened = place.open(|options| {
+        options.groups = 1;
+        options.delivery.transport = Some(Arc::clone(&receiver) as Arc<dyn Transport>);
+    });
+    let node = opened.await.unwrap();
+    until_led(&node).await;
     let subscribe = async |id: String, stream: &str, host: &str| {
         let config = Config {
             webhook_url: Some(format!("https://{host}.example/{id}")),
@@ -159,7 +189,10 @@ async fn slow_webhook_host_delays_no_other_hosts() {
             lease_ttl_ms: 60_000,
             ..Config::default()
         };
-        node.subscriptions().create(&id, config, BASE_URL).await.unwrap();
+        node.subscriptions()
+            .create(Client::node(), None, &id, config, BASE_URL)
+            .await
+            .unwrap();
     };
     write(&node, "first").await;
     write(&node, "second").await;
@@ -169,7 +202,11 @@ async fn slow_webhook_host_delays_no_other_hosts() {
     append(&node, "first", "more").await;
     for number in 0..1100 {
         eventually_async("it is awake", || async {
-            let subscription = node.subscriptions().get(&format!("slow{number}")).await.unwrap();
+            let subscription = node
+                .subscriptions()
+                .get(Client::node(), &format!("slow{number}"))
+                .await
+                .unwrap();
             subscription.wake.is_some()
         })
         .await;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use weir_budget::Client;
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{Clock, Create, Lifetime, Payload};
 use weir_subscription::Linked;
 use weir_test_kit::wait::eventually_async;
@@ -18,20 +20,33 @@ async fn link_stays_while_stream_can_be_renewed() {
         .await
         .unwrap();
     until_led(&node).await;
-    node.streams().create(&name("wakes"), create_json()).await.unwrap();
-    node.subscriptions().create("s", pull("in/*"), BASE_URL).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
+    node.subscriptions()
+        .create(Client::node(), None, "s", pull("in/*"), BASE_URL)
+        .await
+        .unwrap();
     let create = Create {
         lifetime: Lifetime::Ttl(10),
         payload: Payload::single("first".into()).unwrap(),
         ..create_text()
     };
-    node.streams().create(&name("in/a"), create).await.unwrap();
-    let claimed = node.subscriptions().claim("s", "w".to_owned()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("in/a"), create, WriteOptions::default())
+        .await
+        .unwrap();
+    let claimed = node
+        .subscriptions()
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap();
     // A read from before the end may be on its way for two seconds.
     clock.pass_seconds(11);
     assert_eq!(finish(&node, &claimed).await, Ok(false));
     let link = async || -> Option<Linked> {
-        let subscription = node.subscriptions().get("s").await.unwrap();
+        let subscription = node.subscriptions().get(Client::node(), "s").await.unwrap();
         subscription.links.get("in/a").cloned()
     };
     eventually_async("the stream is watched", || async {

@@ -6,8 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
+use weir_budget::Client;
 use weir_cluster::{Node, PolicyState};
 use weir_protocol::Offset;
+use weir_protocol::service::WriteOptions;
 use weir_subscription::{Acknowledgement, Action, Code, Config, MAX_WAKE_STREAMS, StreamPosition, StreamPositions};
 use weir_test_kit::wait::eventually_async;
 
@@ -20,21 +22,40 @@ async fn backlog_is_worked_off_in_several_wakes() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
-    node.streams().create(&name("wakes"), create_json()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
     let subscriptions = node.subscriptions();
-    subscriptions.create("s", pull("in/*"), BASE_URL).await.unwrap();
+    subscriptions
+        .create(Client::node(), None, "s", pull("in/*"), BASE_URL)
+        .await
+        .unwrap();
     let names = Vec::from_iter((0..STREAMS).map(|number| format!("in/{number:04}")));
     stream::iter(&names)
         .for_each_concurrent(64, |stream| write(&node, stream))
         .await;
-    let pending = async || subscriptions.pending("s").await.unwrap().unwrap().streams;
+    let pending = async || {
+        subscriptions
+            .pending(Client::node(), "s")
+            .await
+            .unwrap()
+            .unwrap()
+            .streams
+    };
     eventually_async("all streams are pending", || async {
         pending().await == STREAMS as u64
     })
     .await;
-    assert_eq!(subscriptions.get("s").await.unwrap().links.len(), STREAMS);
+    assert_eq!(
+        subscriptions.get(Client::node(), "s").await.unwrap().links.len(),
+        STREAMS
+    );
 
-    let first = subscriptions.claim("s", "w".to_owned()).await.unwrap();
+    let first = subscriptions
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap();
     assert!(first.subscription.links.keys().eq(&names[..MAX_WAKE_STREAMS]));
     let acknowledge = async |last_position, done| {
         let mut acks = Vec::from_iter(names.iter().map(|stream| (name(stream), Offset::ZERO)));
@@ -46,7 +67,9 @@ async fn backlog_is_worked_off_in_several_wakes() {
             acks,
             done,
         };
-        subscriptions.acknowledge("s", &first.token, report, false).await
+        subscriptions
+            .acknowledge(Client::node(), "s", &first.token, report, false)
+            .await
     };
     // These take two commands. A wrong ack in the second one must prevent the first.
     assert_eq!(acknowledge(6, true).await.unwrap_err().code, Code::InvalidOffset);
@@ -56,7 +79,10 @@ async fn backlog_is_worked_off_in_several_wakes() {
 
     let mut named = BTreeSet::new();
     for has_next_wake in [true, false] {
-        let claimed = subscriptions.claim("s", "w".to_owned()).await.unwrap();
+        let claimed = subscriptions
+            .claim(Client::node(), None, None, "s", "w".to_owned())
+            .await
+            .unwrap();
         let links = claimed.subscription.links.iter();
         named.extend(
             links
@@ -89,11 +115,17 @@ async fn delete_and_create_with_many_links() {
         ..pull("in/*")
     };
     for id in ["deleted", "replaced"] {
-        let created = subscriptions.create(id, large.clone(), BASE_URL).await.unwrap();
+        let created = subscriptions
+            .create(Client::node(), None, id, large.clone(), BASE_URL)
+            .await
+            .unwrap();
         assert_eq!(created.subscription.links.len(), 4200);
-        subscriptions.delete(id).await.unwrap();
+        subscriptions.delete(Client::node(), id).await.unwrap();
     }
-    let created = subscriptions.create("replaced", pull("in/*"), BASE_URL).await.unwrap();
+    let created = subscriptions
+        .create(Client::node(), None, "replaced", pull("in/*"), BASE_URL)
+        .await
+        .unwrap();
     assert!(created.is_new);
     assert_eq!(created.subscription.link_count(), 0);
     // The links fill three pages or more, of which the delete has removed one.
@@ -119,26 +151,37 @@ async fn long_spelled_names_are_linked_in_pages() {
         pattern: None,
         ..pull("in/*")
     };
-    let created = subscriptions.create("a", large, BASE_URL).await.unwrap();
+    let created = subscriptions
+        .create(Client::node(), None, "a", large, BASE_URL)
+        .await
+        .unwrap();
     assert_eq!(create(&node, "b").await, Ok(true));
     let named = StreamPositions {
         streams,
         spellings: spellings.clone(),
         seen: Vec::new(),
     };
-    subscriptions.link("b", named).await.unwrap();
-    for subscription in [created.subscription, subscriptions.get("b").await.unwrap()] {
+    subscriptions.link(Client::node(), "b", named).await.unwrap();
+    for subscription in [
+        created.subscription,
+        subscriptions.get(Client::node(), "b").await.unwrap(),
+    ] {
         let links = subscription.links.into_iter();
         let stored = links.map(|(stream, link)| (stream, link.spelling.unwrap()));
         assert!(BTreeMap::from_iter(stored) == spellings);
     }
-    let none = subscriptions.link("missing", StreamPositions::default()).await;
+    let none = subscriptions
+        .link(Client::node(), "missing", StreamPositions::default())
+        .await;
     assert_eq!(none.unwrap_err().code, Code::NotFound);
     node.close().await.unwrap();
 }
 
 async fn create(node: &Node, id: &str) -> Result<bool, Code> {
-    let created = node.subscriptions().create(id, pull("none"), BASE_URL).await;
+    let created = node
+        .subscriptions()
+        .create(Client::node(), None, id, pull("none"), BASE_URL)
+        .await;
     created.map(|created| created.is_new).map_err(|refusal| refusal.code)
 }
 
@@ -173,7 +216,7 @@ async fn policy_limits_subscriptions_of_all_groups() {
         assert_eq!(create(node, admitted).await, Ok(false));
     }
     assert_eq!(create(&nodes[1], "acme2/a").await, Ok(true));
-    nodes[1].subscriptions().delete(admitted).await.unwrap();
+    nodes[1].subscriptions().delete(Client::node(), admitted).await.unwrap();
     assert_eq!(create(&nodes[2], "acme/more").await, Ok(true));
 
     // Each child has a limit of its own, which counts the subscriptions of its root, too.
@@ -186,7 +229,7 @@ async fn policy_limits_subscriptions_of_all_groups() {
     // The quota of streams also limits the links.
     let link = async |id, stream: &str| {
         let named = StreamPositions::from_iter([(stream.to_owned(), StreamPosition::default())]);
-        let linked = nodes[1].subscriptions().link(id, named).await;
+        let linked = nodes[1].subscriptions().link(Client::node(), id, named).await;
         linked.map_err(|refusal| refusal.code)
     };
     for (id, second) in [("teams/red//a", Err(Code::TooMany)), ("acme2/a", Ok(()))] {

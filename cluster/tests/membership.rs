@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use weir_budget::Client;
 use weir_cluster::meta::{Command, GroupId, NodeId, StartMove};
 use weir_cluster::{GroupStatus, Node};
 use weir_protocol::Consistency;
+use weir_protocol::service::WriteOptions;
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until_led};
@@ -27,7 +29,11 @@ async fn three_and_one_more() -> (Vec<Place>, Vec<Node>, Node) {
     let (mut places, nodes) = three().await;
     for stream in 0..10 {
         let stream = format!("s/{stream}");
-        nodes[0].streams().create(&name(&stream), create_text()).await.unwrap();
+        nodes[0]
+            .streams()
+            .create(Client::node(), &name(&stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         append(&nodes[1], &stream, &stream).await;
     }
     let mut place = Place::new().await;
@@ -43,7 +49,11 @@ async fn growth_from_one_node_to_three_keeps_streams() {
     let mut nodes = vec![places[0].open(|_| {}).await.unwrap()];
     for stream in 0..20 {
         let stream = format!("s/{stream}");
-        nodes[0].streams().create(&name(&stream), create_text()).await.unwrap();
+        nodes[0]
+            .streams()
+            .create(Client::node(), &name(&stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         append(&nodes[0], &stream, &stream).await;
     }
     for place in &mut places[1..] {
@@ -154,7 +164,10 @@ async fn leadership_transfer_on_request() {
 async fn leadership_transfer_to_self_keeps_leader() {
     let (mut places, _) = places(1).await;
     let node = places[0].open(|_| {}).await.unwrap();
-    node.streams().create(&name("s"), create_text()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("s"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     until_led(&node).await;
     for group in node.admin().groups().await {
         node.admin().transfer(group.id, 1).await.unwrap();
@@ -170,7 +183,12 @@ async fn leadership_transfer_avoids_unresponsive_node() {
     for stream in 0..12 {
         nodes[0]
             .streams()
-            .create(&name(&format!("s/{stream}")), create_text())
+            .create(
+                Client::node(),
+                &name(&format!("s/{stream}")),
+                create_text(),
+                WriteOptions::default(),
+            )
             .await
             .unwrap();
     }

@@ -2,7 +2,9 @@
 
 use std::cell::Cell;
 
+use weir_budget::Client;
 use weir_cluster::Node;
+use weir_protocol::service::WriteOptions;
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{Place, append, create_text, name, read_all, replicas_are_equal, three, until_led};
@@ -46,7 +48,11 @@ async fn all_take_part(places: &[Place], nodes: &[Node]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_find_each_other_after_all_addresses_change() {
     let (mut places, nodes) = three().await;
-    nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("a"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     append(&nodes[0], "a", "kept").await;
     close_all(nodes).await;
     for place in &mut places {
@@ -59,7 +65,11 @@ async fn nodes_find_each_other_after_all_addresses_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn swapped_addresses_are_resolved() {
     let (mut places, nodes) = three().await;
-    nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("a"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     append(&nodes[0], "a", "kept").await;
     close_all(nodes).await;
     let (left, right) = places.split_at_mut(2);
@@ -71,7 +81,11 @@ async fn swapped_addresses_are_resolved() {
 #[tokio::test(flavor = "multi_thread")]
 async fn moved_node_reaches_leader_elected_without_it() {
     let (mut places, mut nodes) = three().await;
-    nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("a"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     append(&nodes[0], "a", "kept").await;
     // The fourth node has no vote, so the others can elect a leader without it.
     let (mut fourth, join) = (Place::new().await, vec![places[0].address.clone()]);

@@ -1,8 +1,10 @@
 //! Subscriptions whose owner's token is revoked.
 
+use weir_budget::Client;
 use weir_cluster::Node;
 use weir_cluster::meta::{Command, TokenInfo};
 use weir_protocol::Consistency;
+use weir_protocol::service::WriteOptions;
 use weir_subscription::{Acknowledgement, Claimed, Code, Config, Owner, Refusal, parse_streams};
 use weir_test_kit::wait::eventually_async;
 
@@ -40,20 +42,23 @@ async fn create(node: &Node, token: Option<&str>) {
         ..pull("in/*")
     };
     node.subscriptions()
-        .create_for(owner, "s", config, BASE_URL)
+        .create(Client::node(), owner, "s", config, BASE_URL)
         .await
         .unwrap();
 }
 
 async fn claim(node: &Node) -> Result<(), Refusal> {
-    node.subscriptions().claim("s", "w".to_owned()).await.map(drop)
+    node.subscriptions()
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .map(drop)
 }
 
 async fn until_suspended(nodes: &[Node], reason: Option<&str>) {
     eventually_async(&format!("all nodes say that it is suspended: {reason:?}"), || async {
         let mut all_say_so = true;
         for node in nodes {
-            let suspended = node.subscriptions().get("s").await.unwrap().suspended;
+            let suspended = node.subscriptions().get(Client::node(), "s").await.unwrap().suspended;
             all_say_so &= suspended.as_deref() == reason;
         }
         all_say_so
@@ -66,7 +71,11 @@ async fn until_suspended(nodes: &[Node], reason: Option<&str>) {
 async fn subscription_is_suspended_without_owner_permission() {
     let (_places, nodes) = three().await;
     until_led(&nodes[0]).await;
-    nodes[0].streams().create(&name("wakes"), create_json()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
     create_token(&nodes[0], &["all:/"]).await;
     create(&nodes[0], Some("web")).await;
     // The other nodes may get to know the token a moment later.
@@ -76,7 +85,7 @@ async fn subscription_is_suspended_without_owner_permission() {
     until_suspended(&nodes, revoked).await;
     write(&nodes[0], "in/a").await;
     eventually_async("the leader has tried to announce the wake", || async {
-        let subscription = nodes[2].subscriptions().get("s").await.unwrap();
+        let subscription = nodes[2].subscriptions().get(Client::node(), "s").await.unwrap();
         subscription.failures > 0 && Some(subscription.last_failure.as_str()) == revoked
     })
     .await;
@@ -118,8 +127,8 @@ async fn create_takes_over_subscription_that_quiet_link_suspends() {
     create_token(&node, &["subscribe:s", "read:in", "append:wakes"]).await;
     create(&node, Some("web")).await;
     let other = parse_streams(br#"{"streams": ["other"]}"#).unwrap();
-    node.subscriptions().link("s", other).await.unwrap();
-    let get = async || node.subscriptions().get("s").await.unwrap();
+    node.subscriptions().link(Client::node(), "s", other).await.unwrap();
+    let get = async || node.subscriptions().get(Client::node(), "s").await.unwrap();
     eventually_async("the link is quiet", || async { get().await.links["other"].watched }).await;
     assert!(get().await.suspended.is_some());
     create(&node, None).await;
@@ -136,10 +145,10 @@ async fn unreadable_added_stream_suspends_subscription() {
     create(&node, Some("web")).await;
     write(&node, "other").await;
     let other = parse_streams(br#"{"streams": ["other"]}"#).unwrap();
-    node.subscriptions().link("s", other).await.unwrap();
+    node.subscriptions().link(Client::node(), "s", other).await.unwrap();
     // It has no news, but the worker of another stream's wake would get to know it.
     eventually_async("the added stream is watched", || async {
-        let subscription = node.subscriptions().get("s").await.unwrap();
+        let subscription = node.subscriptions().get(Client::node(), "s").await.unwrap();
         subscription.links["other"].watched
     })
     .await;
@@ -149,7 +158,10 @@ async fn unreadable_added_stream_suspends_subscription() {
     until_suspended(std::slice::from_ref(&node), Some(reason)).await;
     write(&node, "in/a").await;
     assert_eq!(claim(&node).await.unwrap_err().code, Code::Forbidden);
-    node.subscriptions().unlink("s", &name("other")).await.unwrap();
+    node.subscriptions()
+        .unlink(Client::node(), "s", &name("other"))
+        .await
+        .unwrap();
     claim(&node).await.unwrap();
     node.close().await.unwrap();
 }
@@ -164,7 +176,7 @@ async fn report(node: &Node, claimed: &Claimed, done: bool) -> Result<bool, Code
     };
     let reported = node
         .subscriptions()
-        .acknowledge(&subscription.id, &claimed.token, said, false)
+        .acknowledge(Client::node(), &subscription.id, &claimed.token, said, false)
         .await;
     reported.map_err(|refusal| refusal.code)
 }
@@ -181,10 +193,13 @@ async fn worker_lease_needs_valid_logins() {
     });
     let subscriptions = node.subscriptions();
     let claim = async |id: &str, owner, login, expires_at| {
-        subscriptions.create_for(owner, id, pull(id), BASE_URL).await.unwrap();
+        subscriptions
+            .create(Client::node(), owner, id, pull(id), BASE_URL)
+            .await
+            .unwrap();
         write(&node, id).await;
         subscriptions
-            .claim_for(login, expires_at, id, "w".to_owned())
+            .claim(Client::node(), login, expires_at, id, "w".to_owned())
             .await
             .unwrap()
     };

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::join_all;
 use redb::StorageBackend;
+use weir_budget::Client;
+use weir_protocol::service::WriteOptions;
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 
@@ -84,7 +86,11 @@ async fn record_is_read_while_the_journal_writes_its_entry() {
     let streams = node.streams();
     let names = Vec::from_iter((1000..2000).map(|number| name(&format!("old/{number}-x"))));
     for some in names.chunks(100) {
-        let created = join_all(some.iter().map(|stream| streams.create(stream, create_text()))).await;
+        let created = join_all(
+            some.iter()
+                .map(|stream| streams.create(Client::node(), stream, create_text(), WriteOptions::default())),
+        )
+        .await;
         assert!(created.iter().all(Result::is_ok));
     }
     node.close().await.unwrap();
@@ -104,7 +110,16 @@ async fn record_is_read_while_the_journal_writes_its_entry() {
 
     let hang = disk.hang();
     let streams = node.streams();
-    let waiting = tokio::spawn(async move { streams.append(&name(COLD_STREAM), append_text("token")).await });
+    let waiting = tokio::spawn(async move {
+        streams
+            .append(
+                Client::node(),
+                &name(COLD_STREAM),
+                append_text("token"),
+                WriteOptions::default(),
+            )
+            .await
+    });
     eventually_async("the record is read", || async { has_read_record() }).await;
     assert!(!waiting.is_finished());
     drop(hang);

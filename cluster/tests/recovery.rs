@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use weir_budget::Client;
 use weir_cluster::meta::Slot;
 use weir_cluster::meta::plan::Loss;
 use weir_cluster::{AdminError, Node, RecoveryReport, RecoveryRequest};
 use weir_protocol::Consistency;
+use weir_protocol::service::WriteOptions;
 use weir_test_kit::wait::eventually_async;
 
 use crate::blocked_port;
@@ -18,7 +20,10 @@ const STREAMS: usize = 30;
 async fn write_streams(node: &Node) {
     for number in 0..STREAMS {
         let stream = format!("s{number}");
-        node.streams().create(&name(&stream), create_text()).await.unwrap();
+        node.streams()
+            .create(Client::node(), &name(&stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         append(node, &stream, "kept").await;
     }
 }
@@ -60,11 +65,21 @@ fn stores_keys(node: &Node) -> bool {
 }
 
 async fn assert_wake_token_is_shared(issuer: &Node, verifier: &Node) {
-    issuer.streams().create(&name("wakes"), create_json()).await.unwrap();
+    issuer
+        .streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
     let subscriptions = issuer.subscriptions();
-    subscriptions.create("s", pull("in/*"), BASE_URL).await.unwrap();
+    subscriptions
+        .create(Client::node(), None, "s", pull("in/*"), BASE_URL)
+        .await
+        .unwrap();
     write(issuer, "in/a").await;
-    let claimed = subscriptions.claim("s", "w".to_owned()).await.unwrap();
+    let claimed = subscriptions
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap();
     assert_eq!(finish(verifier, &claimed).await, Ok(false));
 }
 
@@ -139,7 +154,7 @@ async fn group_without_replica_is_dropped_only_with_consent() {
     let holder = nodes.iter().position(stores_keys).unwrap();
     nodes.swap(holder, 2);
     places.swap(holder, 2);
-    nodes[0].subscriptions().keys().await.unwrap();
+    nodes[0].subscriptions().keys(Client::node()).await.unwrap();
     lose(&mut places, &mut nodes, 2).await;
     let planned = plan(&nodes[0]).await;
     assert_eq!(planned.dropped_groups.len(), 2);
@@ -156,7 +171,11 @@ async fn group_without_replica_is_dropped_only_with_consent() {
     let mut created = 0;
     for number in 0..STREAMS {
         let stream = format!("s{number}");
-        nodes[1].streams().create(&name(&stream), create_text()).await.unwrap();
+        nodes[1]
+            .streams()
+            .create(Client::node(), &name(&stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         created += usize::from(read_all(&nodes[0], &stream, Consistency::Linearizable).await.is_empty());
     }
     assert!((1..STREAMS * 2 / 3).contains(&created), "{created}");

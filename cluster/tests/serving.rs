@@ -4,8 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::select_ok;
+use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::{AppendError, Consistency, Fault, ListRequest, Offset, Read, ReadError, ReadFrom, TailEvent};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{
+    AppendFailure, Consistency, ListFilter, ListRequest, Offset, Read, ReadFailure, ReadFrom, StreamFault, TailEvent,
+};
 use weir_storage::retention::{PolicyState, Totals};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
@@ -18,7 +22,11 @@ async fn writes_on_any_node_are_readable_at_once() {
     let (_places, nodes) = three().await;
     for stream in 0..12 {
         let stream = format!("s/{stream}");
-        nodes[0].streams().create(&name(&stream), create_text()).await.unwrap();
+        nodes[0]
+            .streams()
+            .create(Client::node(), &name(&stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         let mut expected = String::new();
         for round in 0..6 {
             let text = format!("{round};");
@@ -39,7 +47,7 @@ async fn writes_on_any_node_are_readable_at_once() {
     };
     let page = nodes[1]
         .streams()
-        .list(request, Consistency::Linearizable)
+        .list(Client::node(), request, &ListFilter::All, Consistency::Linearizable)
         .await
         .unwrap();
     let names: Vec<_> = page.streams.iter().map(|stream| stream.name.to_string()).collect();
@@ -61,20 +69,24 @@ fn eventual(from: Offset) -> Read {
 #[tokio::test(flavor = "multi_thread")]
 async fn offset_is_valid_on_all_nodes_at_any_consistency() {
     let (_places, nodes) = three().await;
-    nodes[0].streams().create(&name("o"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("o"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     for round in 0..300 {
         let tail = append(&nodes[round % 3], "o", "x").await.next_offset;
         for node in &nodes {
-            let result = node.streams().read(&name("o"), eventual(tail)).await;
+            let result = node.streams().read(Client::node(), &name("o"), eventual(tail)).await;
             assert_eq!(result.map(|result| result.next_offset), Ok(tail), "round {round}");
         }
     }
     for node in &nodes {
         let beyond = node
             .streams()
-            .read(&name("o"), eventual(Offset::new(301).unwrap()))
+            .read(Client::node(), &name("o"), eventual(Offset::new(301).unwrap()))
             .await;
-        assert_eq!(beyond, Err(ReadError::OffsetBeyondTail));
+        assert_eq!(beyond, Err(ReadFailure::OffsetBeyondTail));
     }
 }
 
@@ -83,23 +95,33 @@ async fn offset_is_valid_on_replica_without_its_stream() {
     let (_places, nodes) = three().await;
     for round in 0..100 {
         let stream = name(&format!("new-{round}"));
-        let created = nodes[round % 3].streams().create(&stream, create_text()).await;
+        let created = nodes[round % 3]
+            .streams()
+            .create(Client::node(), &stream, create_text(), WriteOptions::default())
+            .await;
         let tail = created.unwrap().next_offset;
         for node in &nodes {
-            let result = node.streams().read(&stream, eventual(tail)).await;
+            let result = node.streams().read(Client::node(), &stream, eventual(tail)).await;
             assert_eq!(result.map(|result| result.next_offset), Ok(tail), "round {round}");
         }
     }
     for node in &nodes {
-        let missing = node.streams().read(&name("missing"), eventual(Offset::ZERO)).await;
-        assert_eq!(missing, Err(ReadError::NotFound));
+        let missing = node
+            .streams()
+            .read(Client::node(), &name("missing"), eventual(Offset::ZERO))
+            .await;
+        assert_eq!(missing, Err(ReadFailure::NotFound));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_reports_writes_on_other_nodes() {
     let (_places, nodes) = three().await;
-    nodes[0].streams().create(&name("w"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("w"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     for (writer, reader) in [(0, 1), (1, 2), (2, 0)] {
         let mut watch = nodes[reader].streams().watch(&name("w")).await.unwrap();
         let appended = append(&nodes[writer], "w", "x").await;
@@ -119,7 +141,11 @@ async fn watch_reports_writes_on_other_nodes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_loss_delays_writes_but_loses_none() {
     let (mut places, mut nodes) = three().await;
-    nodes[0].streams().create(&name("load"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("load"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     until_led(&nodes[0]).await;
     let writer = nodes[0].streams();
     let stop = Arc::new(AtomicBool::new(false));
@@ -128,7 +154,10 @@ async fn leader_loss_delays_writes_but_loses_none() {
         let mut seq = 0;
         while !ended.load(Ordering::Relaxed) {
             let append = append_by("p", seq, &format!("{seq},"));
-            writer.append(&name("load"), append).await.unwrap();
+            writer
+                .append(Client::node(), &name("load"), append, WriteOptions::default())
+                .await
+                .unwrap();
             seq += 1;
         }
         seq
@@ -184,7 +213,11 @@ async fn child_quota_counts_group_without_leader() {
     let (places, mut nodes) = scattered().await;
     let streams = Vec::from_iter((0..24).map(|number| format!("users/ada/{number}")));
     for stream in &streams {
-        nodes[0].streams().create(&name(stream), create_text()).await.unwrap();
+        nodes[0]
+            .streams()
+            .create(Client::node(), &name(stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         append(&nodes[0], stream, "0123456789").await;
     }
     limit_users(&nodes[0], 245).await;
@@ -195,7 +228,7 @@ async fn child_quota_counts_group_without_leader() {
     let heads = streams.iter().map(|stream| {
         Box::pin(async move {
             node.streams()
-                .head(&name(stream), Consistency::Linearizable)
+                .head(Client::node(), &name(stream), Consistency::Linearizable)
                 .await
                 .map(|_| stream)
         })
@@ -206,9 +239,17 @@ async fn child_quota_counts_group_without_leader() {
         used(node, "users/ada").await.bytes == 245
     })
     .await;
-    let refused = node.streams().append(&name(available), append_text("x")).await;
+    let refused = node
+        .streams()
+        .append(
+            Client::node(),
+            &name(available),
+            append_text("x"),
+            WriteOptions::default(),
+        )
+        .await;
     assert!(
-        matches!(refused, Err(AppendError::Fault(Fault::QuotaExceeded { .. }))),
+        matches!(refused, Err(AppendFailure::Fault(StreamFault::QuotaExceeded { .. }))),
         "{refused:?}"
     );
 }

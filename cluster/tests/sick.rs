@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::{AppendError, Consistency, Fault, TailEvent};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{AppendFailure, Consistency, StreamFault, TailEvent};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::blocked_port::{three, three_with, until_handed_over};
@@ -42,7 +44,10 @@ async fn leader_with_hung_disk_is_replaced_and_says_so() {
     until_warned(&nodes[1], &format!("node {id} is stalled: its disk")).await;
     assert!(nodes[0].admin().is_ready().is_err());
     assert!(nodes[0].streams().is_cut_off(&name("a")));
-    let refused = nodes[0].streams().append(&name("a"), append_text("lost")).await;
+    let refused = nodes[0]
+        .streams()
+        .append(Client::node(), &name("a"), append_text("lost"), WriteOptions::default())
+        .await;
     assert!(format!("{refused:?}").contains("disk has stalled"), "{refused:?}");
 
     drop(hang);
@@ -60,7 +65,11 @@ async fn nodes_stay_ready_when_all_disks_hang() {
     let (_places, nodes, id) = three_with(|_, options| options.platform.disk = Arc::new(disk.clone())).await;
     let hang = disk.hang();
     let streams = nodes[0].streams();
-    let waiting = tokio::spawn(async move { streams.append(&name("a"), append_text("late")).await });
+    let waiting = tokio::spawn(async move {
+        streams
+            .append(Client::node(), &name("a"), append_text("late"), WriteOptions::default())
+            .await
+    });
     eventually_async("the sync has hung for longer than a stall takes", || async {
         assert!(nodes.iter().all(|node| node.admin().is_ready().is_ok()));
         nodes[0].admin().progress().unfinished_sync.as_secs() >= 5
@@ -153,10 +162,10 @@ async fn full_follower_is_no_part_of_a_majority() {
         // Those that come before the leader misses the third node wait for it.
         let response = tokio::time::timeout(
             std::time::Duration::from_secs(1),
-            streams.append(&stream, append_text("x")),
+            streams.append(Client::node(), &stream, append_text("x"), WriteOptions::default()),
         )
         .await;
-        response == Ok(Err(AppendError::Fault(Fault::StorageFull)))
+        response == Ok(Err(AppendFailure::Fault(StreamFault::StorageFull)))
     })
     .await;
 }

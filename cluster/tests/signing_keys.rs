@@ -6,7 +6,9 @@ use std::time::Instant;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use weir_budget::Client;
 use weir_cluster::{Node, SystemClock};
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{Clock, Timestamp};
 use weir_subscription::{Config, Refusal, Transport, Webhook};
 use weir_test_kit::wait::eventually_async;
@@ -50,7 +52,7 @@ impl Transport for Receiver {
 }
 
 async fn published(node: &Node) -> Vec<String> {
-    let keys = node.subscriptions().keys().await.unwrap();
+    let keys = node.subscriptions().keys(Client::node()).await.unwrap();
     keys.iter().map(|key| key["kid"].as_str().unwrap().to_owned()).collect()
 }
 
@@ -73,9 +75,13 @@ async fn key_rotation_publishes_both_keys() {
         by_ms: AtomicU64::new(0),
     });
     let (mut places, addresses) = places(3).await;
+    let receiver = Arc::new(Receiver::default());
     let opened = places.iter_mut().map(|place| {
-        let (addresses, clock) = (addresses.clone(), Arc::clone(&clock));
-        place.open(move |options| (options.nodes, options.clock) = (addresses, clock))
+        place.open(|options| {
+            options.nodes.clone_from(&addresses);
+            options.clock = Arc::<Ahead>::clone(&clock);
+            options.delivery.transport = Some(Arc::clone(&receiver) as Arc<dyn Transport>);
+        })
     });
     let nodes: Vec<Node> = futures_util::future::join_all(opened)
         .await
@@ -83,11 +89,11 @@ async fn key_rotation_publishes_both_keys() {
         .map(Result::unwrap)
         .collect();
     until_led(&nodes[0]).await;
-    let receiver = Arc::new(Receiver::default());
-    for node in &nodes {
-        node.post_webhooks_by(Arc::clone(&receiver) as Arc<dyn Transport>);
-    }
-    nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("a"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     let config = Config {
         webhook_url: Some("https://hooks.example/in".to_owned()),
         streams: vec!["a".to_owned()],
@@ -96,7 +102,7 @@ async fn key_rotation_publishes_both_keys() {
     };
     nodes[0]
         .subscriptions()
-        .create("s", config, "http://weir.example")
+        .create(Client::node(), None, "s", config, "http://weir.example")
         .await
         .unwrap();
     let signed_by = async |expected: &String| {

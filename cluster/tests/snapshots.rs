@@ -1,7 +1,9 @@
 //! A replica gets the whole store if it lacks more than the log still has.
 
+use weir_budget::Client;
 use weir_cluster::NodeOptions;
 use weir_protocol::Consistency;
+use weir_protocol::service::WriteOptions;
 use weir_test_kit::raft_log::purges_entry;
 use weir_test_kit::wait::eventually_async;
 
@@ -22,7 +24,11 @@ async fn long_absent_node_catches_up_by_one_copy() {
     });
     let opened = futures_util::future::join_all(opened).await;
     let mut nodes: Vec<_> = opened.into_iter().map(Result::unwrap).collect();
-    nodes[0].streams().create(&name("s"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("s"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     append(&nodes[0], "s", "first;").await;
     // The node has the stream before it stops, so it only lags.
     assert_eq!(read_all(&nodes[2], "s", Consistency::Linearizable).await, "first;");
@@ -37,10 +43,18 @@ async fn long_absent_node_catches_up_by_one_copy() {
     for seq in 0..60 {
         let text = format!("{seq}{big};");
         let append = append_by("p", seq, &text);
-        nodes[0].streams().append(&name("s"), append).await.unwrap();
+        nodes[0]
+            .streams()
+            .append(Client::node(), &name("s"), append, WriteOptions::default())
+            .await
+            .unwrap();
         expected.push_str(&text);
     }
-    nodes[0].streams().create(&name("filler"), create_text()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("filler"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     eventually_async("both logs have lost an entry that the stopped node lacks", || async {
         // A log is purged only up to a checkpoint that enough data follows.
         append(&nodes[0], "filler", &big).await;
@@ -61,7 +75,12 @@ async fn long_absent_node_catches_up_by_one_copy() {
     let node = nodes.remove(1);
     let repeated = node
         .streams()
-        .append(&name("s"), append_by("p", 59, "again"))
+        .append(
+            Client::node(),
+            &name("s"),
+            append_by("p", 59, "again"),
+            WriteOptions::default(),
+        )
         .await
         .unwrap();
     assert!(repeated.producer.unwrap().duplicate);

@@ -5,8 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use weir_budget::Client;
 use weir_cluster::{AdminError, Node};
-use weir_protocol::{Consistency, Create, ForkRequest, HeadError, ListRequest, Offset, StreamMetadata, TailEvent};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{
+    Consistency, Create, ForkRequest, HeadFailure, ListFilter, ListRequest, Offset, Precondition, StreamMetadata,
+    TailEvent,
+};
+use weir_subscription::ListOptions;
 use weir_test_kit::wait::eventually_async;
 
 use crate::serving::{limit_users, used};
@@ -32,8 +38,10 @@ async fn split_to(nodes: &[Node], groups: usize) {
     }
 }
 
-async fn head(node: &Node, stream: &str) -> Result<StreamMetadata, HeadError> {
-    node.streams().head(&name(stream), Consistency::Linearizable).await
+async fn head(node: &Node, stream: &str) -> Result<StreamMetadata, HeadFailure> {
+    node.streams()
+        .head(Client::node(), &name(stream), Consistency::Linearizable)
+        .await
 }
 
 async fn listed(node: &Node, prefix: &str) -> Vec<String> {
@@ -43,7 +51,11 @@ async fn listed(node: &Node, prefix: &str) -> Vec<String> {
         limit: 1000,
         with_expired: false,
     };
-    let page = node.streams().list(request, Consistency::Linearizable).await.unwrap();
+    let page = node
+        .streams()
+        .list(Client::node(), request, &ListFilter::All, Consistency::Linearizable)
+        .await
+        .unwrap();
     page.streams.iter().map(|stream| stream.name.to_string()).collect()
 }
 
@@ -54,7 +66,10 @@ async fn fork(node: &Node, stream: &str, source: &str) {
         sub_offset: 0,
     });
     let create = Create { fork, ..create_text() };
-    node.streams().create(&name(stream), create).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name(stream), create, WriteOptions::default())
+        .await
+        .unwrap();
 }
 
 /// Producers, live readers, forks and lists on all nodes, while the groups become `groups`.
@@ -63,7 +78,11 @@ async fn split_under_load(nodes: &[Node], groups: usize) {
     let names = Vec::from_iter((0..STREAMS).map(|number| format!("s/{number:02}")));
     let mut incarnations = BTreeMap::new();
     for stream in &names {
-        node(0).streams().create(&name(stream), create_text()).await.unwrap();
+        node(0)
+            .streams()
+            .create(Client::node(), &name(stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         incarnations.insert(stream, head(node(0), stream).await.unwrap().incarnation);
     }
     let is_over = &AtomicBool::new(false);
@@ -74,7 +93,12 @@ async fn split_under_load(nodes: &[Node], groups: usize) {
             let (node, message) = (node(number + seq as usize), format!("{seq},"));
             let appended = node
                 .streams()
-                .append(&name(stream), append_by("p", seq, &message))
+                .append(
+                    Client::node(),
+                    &name(stream),
+                    append_by("p", seq, &message),
+                    WriteOptions::default(),
+                )
                 .await;
             assert!(!appended.unwrap().producer.unwrap().duplicate);
             text.push_str(&message);
@@ -115,19 +139,32 @@ async fn split_under_load(nodes: &[Node], groups: usize) {
         );
         let repeated = node(number)
             .streams()
-            .append(&name(stream), append_by("p", 0, "0,"))
+            .append(
+                Client::node(),
+                &name(stream),
+                append_by("p", 0, "0,"),
+                WriteOptions::default(),
+            )
             .await;
         assert!(repeated.unwrap().producer.unwrap().duplicate);
-        node(number).streams().delete(&name(stream)).await.unwrap();
+        node(number)
+            .streams()
+            .delete(Client::node(), &name(stream), Precondition::default())
+            .await
+            .unwrap();
         for (fork, text) in forks {
-            assert_eq!(head(node(number), stream).await, Err(HeadError::Gone));
+            assert_eq!(head(node(number), stream).await, Err(HeadFailure::Gone));
             assert_eq!(read_all(node(number), &fork, Consistency::Linearizable).await, text);
-            node(number).streams().delete(&name(&fork)).await.unwrap();
+            node(number)
+                .streams()
+                .delete(Client::node(), &name(&fork), Precondition::default())
+                .await
+                .unwrap();
         }
     }
     for stream in &names {
         eventually_async("the source is released", || async {
-            head(node(0), stream).await == Err(HeadError::NotFound)
+            head(node(0), stream).await == Err(HeadFailure::NotFound)
         })
         .await;
     }
@@ -164,10 +201,17 @@ async fn single_node_splits_and_restarts() {
 async fn subscriptions_and_patterns_follow_split() {
     let (_places, nodes) = three().await;
     until_led(&nodes[0]).await;
-    nodes[0].streams().create(&name("wakes"), create_json()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
     let ids = Vec::from_iter((0..8).map(|number| format!("s{number}")));
     for id in &ids {
-        let created = nodes[0].subscriptions().create(id, pull("in/*"), BASE_URL).await;
+        let created = nodes[0]
+            .subscriptions()
+            .create(Client::node(), None, id, pull("in/*"), BASE_URL)
+            .await;
         assert!(created.unwrap().is_new);
     }
     let all = Vec::from_iter((0..STREAMS).map(|number| format!("in/{number}")));
@@ -177,19 +221,28 @@ async fn subscriptions_and_patterns_follow_split() {
             // A claim that finds work does not wait for the notifications in flight. The next one has them.
             let mut left = BTreeSet::from_iter(streams);
             while !left.is_empty() {
-                let claimed = node.subscriptions().claim(id, "w".to_owned()).await.unwrap();
+                let claimed = node
+                    .subscriptions()
+                    .claim(Client::node(), None, None, id, "w".to_owned())
+                    .await
+                    .unwrap();
                 let links = &claimed.subscription.links;
                 left.retain(|stream| !links.get(*stream).is_some_and(|link| link.is_pending()));
                 finish(node, &claimed).await.unwrap();
             }
-            assert!(node.subscriptions().claim(id, "w".to_owned()).await.is_err());
+            assert!(
+                node.subscriptions()
+                    .claim(Client::node(), None, None, id, "w".to_owned())
+                    .await
+                    .is_err()
+            );
         }
     };
     for stream in old {
         write(&nodes[1], stream).await;
     }
     work_off(old).await;
-    let keys = nodes[0].subscriptions().keys().await.unwrap();
+    let keys = nodes[0].subscriptions().keys(Client::node()).await.unwrap();
 
     split_to(&nodes, 9).await;
     for (old, new) in old.iter().zip(new) {
@@ -197,9 +250,13 @@ async fn subscriptions_and_patterns_follow_split() {
         write(&nodes[1], new).await;
     }
     work_off(&all).await;
-    let page = nodes[1].subscriptions().list("", None, 100).await.unwrap();
+    let page = nodes[1]
+        .subscriptions()
+        .list(Client::node(), "", None, 100, &ListOptions::default())
+        .await
+        .unwrap();
     assert!(page.subscriptions.iter().map(|subscription| &subscription.id).eq(&ids));
-    assert_eq!(nodes[2].subscriptions().keys().await.unwrap(), keys);
+    assert_eq!(nodes[2].subscriptions().keys(Client::node()).await.unwrap(), keys);
     replicas_are_equal(&nodes).await;
 }
 
@@ -249,7 +306,10 @@ async fn oversized_store_is_split() {
     let text = "x".repeat(100_000);
     for number in 0..60 {
         let stream = format!("large/{number}");
-        node.streams().create(&name(&stream), create_text()).await.unwrap();
+        node.streams()
+            .create(Client::node(), &name(&stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         append(&node, &stream, &text).await;
     }
     eventually_async("the group is split", || async {
@@ -267,7 +327,10 @@ async fn child_quota_counts_each_stream_once_during_splits() {
     let users = Vec::from_iter((0..300).map(|number| format!("users/{number}")));
     let creates = users.iter().map(|user| async move {
         let stream = name(&format!("{user}/notes"));
-        node.streams().create(&stream, create_text()).await.unwrap();
+        node.streams()
+            .create(Client::node(), &stream, create_text(), WriteOptions::default())
+            .await
+            .unwrap();
     });
     join_all(creates).await;
     limit_users(node, 1).await;

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::Value;
+use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::{Consistency, Offset};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{Consistency, Offset, Precondition};
 use weir_subscription::{Acknowledgement, Code, Config, Refusal, Transport, Webhook};
 use weir_test_kit::wait::eventually_async;
 
@@ -34,25 +36,33 @@ impl Transport for Reader {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn webhook_for_deleted_stream_delays_no_other() {
     let mut place = Place::new().await;
-    let node = place.open(|_| {}).await.unwrap();
+    let node = place
+        .open(|options| options.delivery.transport = Some(Arc::new(Reader)))
+        .await
+        .unwrap();
     until_led(&node).await;
-    node.post_webhooks_by(Arc::new(Reader));
     let config = Config {
         webhook_url: Some("https://hooks.example/in".to_owned()),
         wake_stream: None,
         ..pull("in/*")
     };
     let subscriptions = node.subscriptions();
-    subscriptions.create("s", config, BASE_URL).await.unwrap();
+    subscriptions
+        .create(Client::node(), None, "s", config, BASE_URL)
+        .await
+        .unwrap();
     write(&node, "in/a").await;
     eventually_async("the receiver has failed", || async {
-        subscriptions.get("s").await.unwrap().failures > 0
+        subscriptions.get(Client::node(), "s").await.unwrap().failures > 0
     })
     .await;
-    node.streams().delete(&name("in/a")).await.unwrap();
+    node.streams()
+        .delete(Client::node(), &name("in/a"), Precondition::default())
+        .await
+        .unwrap();
     write(&node, "in/b").await;
     eventually_async("the other stream is delivered", || async {
-        let subscription = subscriptions.get("s").await.unwrap();
+        let subscription = subscriptions.get(Client::node(), "s").await.unwrap();
         let link = subscription.links.get("in/b");
         link.is_some_and(|link| link.cursor.is_some()) && subscription.wake.is_none() && subscription.failures == 0
     })
@@ -63,12 +73,18 @@ async fn webhook_for_deleted_stream_delays_no_other() {
 async fn subscribed(place: &mut Place, lease_ttl_ms: u64) -> Node {
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
-    node.streams().create(&name("wakes"), create_json()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
     let config = Config {
         lease_ttl_ms,
         ..pull("in/*")
     };
-    node.subscriptions().create("s", config, BASE_URL).await.unwrap();
+    node.subscriptions()
+        .create(Client::node(), None, "s", config, BASE_URL)
+        .await
+        .unwrap();
     node
 }
 
@@ -78,17 +94,29 @@ async fn released_wake_for_deleted_stream_is_not_repeated() {
     let node = subscribed(&mut place, 60_000).await;
     let subscriptions = node.subscriptions();
     write(&node, "in/a").await;
-    let claimed = subscriptions.claim("s", "w".to_owned()).await.unwrap();
-    node.streams().delete(&name("in/a")).await.unwrap();
+    let claimed = subscriptions
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap();
+    node.streams()
+        .delete(Client::node(), &name("in/a"), Precondition::default())
+        .await
+        .unwrap();
     let said = Acknowledgement {
         wake_id: claimed.subscription.wake.clone().unwrap().id,
         generation: claimed.subscription.generation,
         acks: Vec::new(),
         done: false,
     };
-    subscriptions.release("s", &claimed.token, said).await.unwrap();
-    assert_eq!(subscriptions.get("s").await.unwrap().wake, None);
-    let refused = subscriptions.claim("s", "w".to_owned()).await.unwrap_err();
+    subscriptions
+        .release(Client::node(), "s", &claimed.token, said)
+        .await
+        .unwrap();
+    assert_eq!(subscriptions.get(Client::node(), "s").await.unwrap().wake, None);
+    let refused = subscriptions
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap_err();
     assert_eq!(refused.code, Code::NoPendingWork);
     node.close().await.unwrap();
 }
@@ -100,13 +128,16 @@ async fn unclaimed_wake_for_deleted_stream_ends() {
     let subscriptions = node.subscriptions();
     write(&node, "in/a").await;
     eventually_async("the wake is announced", || async {
-        let wake = subscriptions.get("s").await.unwrap().wake;
+        let wake = subscriptions.get(Client::node(), "s").await.unwrap().wake;
         wake.is_some_and(|wake| wake.deliveries > 0)
     })
     .await;
-    node.streams().delete(&name("in/a")).await.unwrap();
+    node.streams()
+        .delete(Client::node(), &name("in/a"), Precondition::default())
+        .await
+        .unwrap();
     eventually_async("the wake is over", || async {
-        subscriptions.get("s").await.unwrap().wake.is_none()
+        subscriptions.get(Client::node(), "s").await.unwrap().wake.is_none()
     })
     .await;
     node.close().await.unwrap();
@@ -121,17 +152,23 @@ async fn claim_reports_appends_since_wake_began() {
         write(&node, stream).await;
     }
     eventually_async("both have woken it", || async {
-        let links = subscriptions.get("s").await.unwrap().links;
+        let links = subscriptions.get(Client::node(), "s").await.unwrap().links;
         links.len() == 2 && links.values().all(|link| !link.watched)
     })
     .await;
     let mut tails = Vec::new();
     for stream in ["in/a", "in/b"] {
         append(&node, stream, "more").await;
-        let head = node.streams().head(&name(stream), Consistency::Linearizable).await;
+        let head = node
+            .streams()
+            .head(Client::node(), &name(stream), Consistency::Linearizable)
+            .await;
         tails.push(head.unwrap().next_offset);
     }
-    let claimed = subscriptions.claim("s", "w".to_owned()).await.unwrap();
+    let claimed = subscriptions
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap();
     let links = claimed.subscription.links.values();
     let told: Vec<Offset> = links.map(|link| Offset::new(link.seen.tail).unwrap()).collect();
     assert_eq!(told, tails);
@@ -149,9 +186,15 @@ async fn claim_sees_write_beyond_first_page_of_new_links() {
         streams: (1000..=4000).map(|number| format!("named/{number}")).collect(),
         ..pull("in/*")
     };
-    subscriptions.create("many", config, BASE_URL).await.unwrap();
+    subscriptions
+        .create(Client::node(), None, "many", config, BASE_URL)
+        .await
+        .unwrap();
     write(&node, "named/4000").await;
-    let claimed = subscriptions.claim("many", "w".to_owned()).await.unwrap();
+    let claimed = subscriptions
+        .claim(Client::node(), None, None, "many", "w".to_owned())
+        .await
+        .unwrap();
     assert!(claimed.subscription.links["named/4000"].is_pending());
     node.close().await.unwrap();
 }

@@ -7,14 +7,18 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::Value;
+use weir_budget::Client;
 use weir_cluster::{Node, StorageKind};
-use weir_protocol::{Consistency, ContentType, Create, Offset, Payload};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{Consistency, ContentType, Create, Offset, Payload, Precondition};
 use weir_subscription::{
-    Acknowledgement, Action, Claimed, Code, Config, Linked, Refusal, Subscription, Transport, Webhook,
+    Acknowledgement, Action, Claimed, Code, Config, Linked, ListOptions, Refusal, Subscription, Transport, Webhook,
 };
 use weir_test_kit::wait::eventually_async;
 
-use crate::support::{Place, append, create_text, name, read_all, replicas_are_equal, scattered, three, until_led};
+use crate::support::{
+    Place, append, create_text, name, read_all, replicas_are_equal, scattered, scattered_with, three, until_led,
+};
 
 pub(crate) const BASE_URL: &str = "http://weir.example/v1/stream";
 
@@ -40,7 +44,10 @@ pub(crate) async fn write(node: &Node, stream: &str) {
         payload: Payload::single("first".into()).unwrap(),
         ..create_text()
     };
-    node.streams().create(&name(stream), create).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name(stream), create, WriteOptions::default())
+        .await
+        .unwrap();
 }
 
 /// Acks all that the subscription knows of, and ends the wake.
@@ -59,17 +66,23 @@ pub(crate) async fn finish(node: &Node, claimed: &Claimed) -> Result<bool, Refus
         acks: links.iter().map(ack).collect(),
         done: true,
     };
-    node.subscriptions().acknowledge(id, &claimed.token, said, false).await
+    node.subscriptions()
+        .acknowledge(Client::node(), id, &claimed.token, said, false)
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wake_survives_loss_of_any_node() {
     let (_places, mut nodes) = three().await;
     until_led(&nodes[0]).await;
-    nodes[0].streams().create(&name("wakes"), create_json()).await.unwrap();
+    nodes[0]
+        .streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
     let created = nodes[0]
         .subscriptions()
-        .create("s", pull("in/*"), BASE_URL)
+        .create(Client::node(), None, "s", pull("in/*"), BASE_URL)
         .await
         .unwrap();
     assert!(created.is_new);
@@ -79,13 +92,13 @@ async fn wake_survives_loss_of_any_node() {
         // Whatever node is asked next sees it at once, before any event.
         let claimed = nodes[(round + 1) % 3]
             .subscriptions()
-            .claim("s", "w".to_owned())
+            .claim(Client::node(), None, None, "s", "w".to_owned())
             .await
             .unwrap();
         assert!(claimed.subscription.links[&stream].is_pending());
         let refused = nodes[round % 3]
             .subscriptions()
-            .claim("s", "late".to_owned())
+            .claim(Client::node(), None, None, "s", "late".to_owned())
             .await
             .unwrap_err();
         assert_eq!(refused.code, Code::AlreadyClaimed);
@@ -103,7 +116,11 @@ async fn wake_survives_loss_of_any_node() {
         event(&read_all(&nodes[0], "wakes", Consistency::Linearizable).await)
     })
     .await;
-    let claimed = nodes[1].subscriptions().claim("s", "w".to_owned()).await.unwrap();
+    let claimed = nodes[1]
+        .subscriptions()
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap();
     assert_eq!(finish(&nodes[0], &claimed).await, Ok(false));
 }
 
@@ -111,11 +128,20 @@ async fn wake_survives_loss_of_any_node() {
 async fn claim_overtaken_by_lease_end_sees_every_append() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
-    node.streams().create(&name("wakes"), create_json()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
     let subscriptions = node.subscriptions();
-    subscriptions.create("s", pull("in/*"), BASE_URL).await.unwrap();
+    subscriptions
+        .create(Client::node(), None, "s", pull("in/*"), BASE_URL)
+        .await
+        .unwrap();
     write(&node, "in/1").await;
-    let claimed = subscriptions.claim("s", "first".to_owned()).await.unwrap();
+    let claimed = subscriptions
+        .claim(Client::node(), None, None, "s", "first".to_owned())
+        .await
+        .unwrap();
 
     node.probe()
         .delay_subscription_commands(|command| match command.action {
@@ -124,7 +150,10 @@ async fn claim_overtaken_by_lease_end_sees_every_append() {
             _ => None,
         });
     write(&node, "in/2").await;
-    let (second, finished) = tokio::join!(subscriptions.claim("s", "second".to_owned()), finish(&node, &claimed));
+    let (second, finished) = tokio::join!(
+        subscriptions.claim(Client::node(), None, None, "s", "second".to_owned()),
+        finish(&node, &claimed)
+    );
     finished.unwrap();
     match second {
         Ok(second) => assert!(second.subscription.links["in/2"].is_pending()),
@@ -159,11 +188,9 @@ impl Transport for Receiver {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_retries_webhooks_until_accepted() {
-    let (_places, nodes) = scattered().await;
     let receiver = Arc::new(Receiver::default());
-    for node in &nodes {
-        node.post_webhooks_by(Arc::clone(&receiver) as Arc<dyn Transport>);
-    }
+    let (_places, nodes) =
+        scattered_with(&|options| options.delivery.transport = Some(Arc::clone(&receiver) as Arc<dyn Transport>)).await;
     let config = Config {
         webhook_url: Some("https://hooks.example/in".to_owned()),
         streams: vec!["later".to_owned(), "named".to_owned()],
@@ -174,14 +201,14 @@ async fn leader_retries_webhooks_until_accepted() {
     write(&nodes[0], "named").await;
     let created = nodes[1]
         .subscriptions()
-        .create("hook é/1", config.clone(), BASE_URL)
+        .create(Client::node(), None, "hook é/1", config.clone(), BASE_URL)
         .await
         .unwrap();
     assert!(created.subscription.links.values().all(|link| !link.is_pending()));
     assert!(
         !nodes[2]
             .subscriptions()
-            .create("hook é/1", config, BASE_URL)
+            .create(Client::node(), None, "hook é/1", config, BASE_URL)
             .await
             .unwrap()
             .is_new
@@ -192,7 +219,7 @@ async fn leader_retries_webhooks_until_accepted() {
     append(&nodes[0], "named", "more").await;
     append(&nodes[0], "in/old", "more").await;
     eventually_async("all of it is acknowledged", || async {
-        let subscription = nodes[0].subscriptions().get("hook é/1").await.unwrap();
+        let subscription = nodes[0].subscriptions().get(Client::node(), "hook é/1").await.unwrap();
         let is_done = |link: &Linked| link.seen.exists() && !link.is_pending();
         subscription.links.len() == 5 && subscription.links.values().all(is_done) && subscription.wake.is_none()
     })
@@ -211,9 +238,15 @@ async fn events_in_text_stream_are_lines() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
-    node.streams().create(&name("wakes"), create_text()).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("wakes"), create_text(), WriteOptions::default())
+        .await
+        .unwrap();
     for id in ["s", "t"] {
-        node.subscriptions().create(id, pull("in/*"), BASE_URL).await.unwrap();
+        node.subscriptions()
+            .create(Client::node(), None, id, pull("in/*"), BASE_URL)
+            .await
+            .unwrap();
     }
     write(&node, "in/a").await;
     eventually_async("both wakes are announced", || async {
@@ -231,21 +264,41 @@ async fn events_in_text_stream_are_lines() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn public_url_replaces_base_url_of_creator() {
     let mut place = Place::new().await;
-    let node = place.open(|_| {}).await.unwrap();
-    until_led(&node).await;
     let receiver = Arc::new(Receiver::default());
-    node.post_webhooks_by(Arc::clone(&receiver) as Arc<dyn Transport>);
+    let mut open = async |base_url: Option<&str>| {
+        let opened = place.open(|options| {
+            options.delivery.transport = Some(Arc::clone(&receiver) as Arc<dyn Transport>);
+            options.delivery.base_url = base_url.map(str::to_owned);
+        });
+        let node = opened.await.unwrap();
+        until_led(&node).await;
+        node
+    };
+    let node = open(None).await;
     let config = Config {
         webhook_url: Some("https://hooks.example/in".to_owned()),
         wake_stream: None,
         ..pull("in/*")
     };
     let subscriptions = node.subscriptions();
-    subscriptions.create("s", config.clone(), BASE_URL).await.unwrap();
+    subscriptions
+        .create(Client::node(), None, "s", config.clone(), BASE_URL)
+        .await
+        .unwrap();
     let public = "https://public.example/v1/stream";
-    node.name_root(public.to_owned());
-    let again = subscriptions.create("s", config, BASE_URL).await.unwrap();
-    let listed = subscriptions.list("", None, 1).await.unwrap().subscriptions;
+    node.close().await.unwrap();
+    drop((node, subscriptions));
+    let node = open(Some(public)).await;
+    let subscriptions = node.subscriptions();
+    let again = subscriptions
+        .create(Client::node(), None, "s", config, BASE_URL)
+        .await
+        .unwrap();
+    let listed = subscriptions
+        .list(Client::node(), "", None, 1, &ListOptions::default())
+        .await
+        .unwrap()
+        .subscriptions;
     assert_eq!([&again.subscription.base_url, &listed[0].base_url], [public; 2]);
     write(&node, "in/a").await;
     eventually_async("the webhook is posted", || async { !receiver.0.lock().is_empty() }).await;
@@ -260,19 +313,29 @@ async fn subscriptions_survive_restart() {
         let mut place = Place::new().await;
         let node = place.open(|options| options.storage = storage).await.unwrap();
         until_led(&node).await;
-        node.subscriptions().create("s", pull("**"), BASE_URL).await.unwrap();
+        node.subscriptions()
+            .create(Client::node(), None, "s", pull("**"), BASE_URL)
+            .await
+            .unwrap();
         write(&node, "a").await;
-        let claimed = node.subscriptions().claim("s", "w".to_owned()).await.unwrap();
-        let keys = node.subscriptions().keys().await.unwrap();
+        let claimed = node
+            .subscriptions()
+            .claim(Client::node(), None, None, "s", "w".to_owned())
+            .await
+            .unwrap();
+        let keys = node.subscriptions().keys(Client::node()).await.unwrap();
         node.close().await.unwrap();
         drop(node);
         let node = place.open(|options| options.storage = storage).await.unwrap();
         until_led(&node).await;
-        assert_eq!(node.subscriptions().keys().await.unwrap(), keys);
+        assert_eq!(node.subscriptions().keys(Client::node()).await.unwrap(), keys);
         assert_eq!(finish(&node, &claimed).await, Ok(false));
         // The wake stream comes late, and gets what it is owed.
         write(&node, "b").await;
-        node.streams().create(&name("wakes"), create_json()).await.unwrap();
+        node.streams()
+            .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+            .await
+            .unwrap();
         eventually_async("the wake is announced", || async {
             read_all(&node, "wakes", Consistency::Linearizable)
                 .await
@@ -288,21 +351,41 @@ async fn stream_deleted_during_wake_causes_no_new_wake() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
-    node.streams().create(&name("wakes"), create_json()).await.unwrap();
-    node.subscriptions().create("s", pull("in/*"), BASE_URL).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
+    node.subscriptions()
+        .create(Client::node(), None, "s", pull("in/*"), BASE_URL)
+        .await
+        .unwrap();
     write(&node, "in/a").await;
-    let claimed = node.subscriptions().claim("s", "w".to_owned()).await.unwrap();
+    let claimed = node
+        .subscriptions()
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap();
     append(&node, "in/a", "more").await;
-    node.streams().delete(&name("in/a")).await.unwrap();
+    node.streams()
+        .delete(Client::node(), &name("in/a"), Precondition::default())
+        .await
+        .unwrap();
     let said = Acknowledgement {
         wake_id: claimed.subscription.wake.clone().unwrap().id,
         generation: claimed.subscription.generation,
         acks: Vec::new(),
         done: true,
     };
-    let next = node.subscriptions().acknowledge("s", &claimed.token, said, false).await;
+    let next = node
+        .subscriptions()
+        .acknowledge(Client::node(), "s", &claimed.token, said, false)
+        .await;
     assert_eq!(next, Ok(false));
-    let refused = node.subscriptions().claim("s", "w".to_owned()).await.unwrap_err();
+    let refused = node
+        .subscriptions()
+        .claim(Client::node(), None, None, "s", "w".to_owned())
+        .await
+        .unwrap_err();
     assert_eq!(refused.code, Code::NoPendingWork);
     node.close().await.unwrap();
 }
@@ -322,10 +405,13 @@ async fn deleted_subscription_leaves_no_state() {
         ..pull("")
     };
     let subscriptions = node.subscriptions();
-    subscriptions.create("s", config, BASE_URL).await.unwrap();
+    subscriptions
+        .create(Client::node(), None, "s", config, BASE_URL)
+        .await
+        .unwrap();
     let until_watched = async |gone: usize| {
         eventually_async("all streams are watched as they are", || async {
-            let links = subscriptions.get("s").await.unwrap().links;
+            let links = subscriptions.get(Client::node(), "s").await.unwrap().links;
             let are_gone = links.values().filter(|link| link.seen.gone).count();
             are_gone == gone && links.values().all(|link| link.watched)
         })
@@ -333,14 +419,20 @@ async fn deleted_subscription_leaves_no_state() {
     };
     until_watched(0).await;
     for stream in ["deleted", "unlinked"] {
-        node.streams().delete(&name(stream)).await.unwrap();
+        node.streams()
+            .delete(Client::node(), &name(stream), Precondition::default())
+            .await
+            .unwrap();
     }
     until_watched(2).await;
     let watches = || node.probe().watches(1).unwrap();
     assert_eq!(watches(), 4);
-    subscriptions.unlink("s", &name("unlinked")).await.unwrap();
+    subscriptions
+        .unlink(Client::node(), "s", &name("unlinked"))
+        .await
+        .unwrap();
     assert_eq!(watches(), 3);
-    subscriptions.delete("s").await.unwrap();
+    subscriptions.delete(Client::node(), "s").await.unwrap();
     assert_eq!(watches(), 0);
     node.close().await.unwrap();
 }
@@ -350,14 +442,27 @@ async fn claim_sees_first_append_to_new_stream() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
-    node.streams().create(&name("wakes"), create_json()).await.unwrap();
-    node.subscriptions().create("s", pull("in/*"), BASE_URL).await.unwrap();
+    node.streams()
+        .create(Client::node(), &name("wakes"), create_json(), WriteOptions::default())
+        .await
+        .unwrap();
+    node.subscriptions()
+        .create(Client::node(), None, "s", pull("in/*"), BASE_URL)
+        .await
+        .unwrap();
     // Whether the stream is linked before the claim, during it or after it is a matter of luck.
     for round in 0..100 {
         let stream = format!("in/{round}");
-        node.streams().create(&name(&stream), create_text()).await.unwrap();
+        node.streams()
+            .create(Client::node(), &name(&stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         append(&node, &stream, "first").await;
-        let claimed = node.subscriptions().claim("s", "w".to_owned()).await.unwrap();
+        let claimed = node
+            .subscriptions()
+            .claim(Client::node(), None, None, "s", "w".to_owned())
+            .await
+            .unwrap();
         assert!(claimed.subscription.links[&stream].is_pending());
         assert_eq!(finish(&node, &claimed).await, Ok(false));
     }
@@ -379,16 +484,28 @@ async fn subscription_misses_no_append_after_create_returns() {
     };
     let created = nodes[0]
         .subscriptions()
-        .create("racer", pull("race/*"), BASE_URL)
+        .create(Client::node(), None, "racer", pull("race/*"), BASE_URL)
         .await
         .unwrap();
     writer.await.unwrap();
     let before = created.subscription.links.len();
     eventually_async("every stream is linked", || async {
-        nodes[1].subscriptions().get("racer").await.unwrap().links.len() == 60
+        nodes[1]
+            .subscriptions()
+            .get(Client::node(), "racer")
+            .await
+            .unwrap()
+            .links
+            .len()
+            == 60
     })
     .await;
-    let links = nodes[2].subscriptions().get("racer").await.unwrap().links;
+    let links = nodes[2]
+        .subscriptions()
+        .get(Client::node(), "racer")
+        .await
+        .unwrap()
+        .links;
     let pending = links.values().filter(|link| link.is_pending()).count();
     assert!(
         pending >= 60 - before - 1,

@@ -9,7 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
-use weir_cluster::{Node, NodeOptions, Platform, StorageKind, SystemClock, Versions};
+use weir_budget::Client;
+use weir_cluster::{Node, NodeOptions, StorageKind};
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Append, Appended, Clock, Consistency, ContentType, Create, Lifetime, Payload, ProducerHeaders, Read, ReadFrom,
     StreamName, Timestamp,
@@ -115,70 +117,47 @@ impl Place {
 
     /// Opens the node.
     pub(crate) async fn open(&mut self, wish: impl FnOnce(&mut NodeOptions)) -> Result<Node, weir_cluster::OpenError> {
-        Node::open(self.options(wish).await).await
+        let mut options = options(self.dir.path(), &self.address);
+        wish(&mut options);
+        Node::open(options, self.listener().await.into()).await
     }
 
     /// Opens a node that chooses its groups itself, and splits those whose stores exceed this size.
     pub(crate) async fn open_automatic(&mut self, max_group_bytes: u64, wish: impl FnOnce(&mut NodeOptions)) -> Node {
-        let mut splits = weir_cluster::SplitOptions::default();
-        (splits.chooses_groups, splits.max_group_bytes) = (true, max_group_bytes);
-        let setup = weir_cluster::NodeSetup::from(self.options(wish).await);
-        Node::open(setup.with_splits(splits)).await.unwrap()
+        let opened = self.open(|options| {
+            wish(options);
+            (options.splits.chooses_groups, options.splits.max_group_bytes) = (true, max_group_bytes);
+        });
+        opened.await.unwrap()
     }
 
     pub(crate) async fn open_with_memory(&mut self, bytes: u64) -> Node {
-        let options = self.options(|_| {}).await;
-        let setup = options.with_memory(weir_cluster::MemoryBudget::new(bytes));
-        Node::open(setup).await.unwrap()
+        let opened = self.open(|options| options.memory = weir_cluster::MemoryBudget::new(bytes));
+        opened.await.unwrap()
     }
 
     /// Opens a node that has these lists as `nodes` and `discover`. One that is not in `nodes` joins them, as in a server.
     pub(crate) async fn open_discovering(&mut self, nodes: &[String], discover: &[String]) -> Node {
-        let mut options = self.options(|options| options.nodes = nodes.to_vec()).await;
-        if !nodes.contains(&self.address) {
-            options.join = nodes.to_vec();
-        }
-        let setup = weir_cluster::NodeSetup::from(options);
-        Node::open(setup.with_discover(discover.to_vec())).await.unwrap()
-    }
-
-    /// Opens the node as a new cluster of its own.
-    pub(crate) async fn open_as_new_cluster(
-        &mut self,
-        wish: impl FnOnce(&mut NodeOptions),
-    ) -> Result<Node, weir_cluster::OpenError> {
-        Node::open_as_new_cluster(self.options(wish).await).await
-    }
-
-    pub(crate) async fn options(&mut self, wish: impl FnOnce(&mut NodeOptions)) -> NodeOptions {
-        let listener = self.listener().await;
-        let mut options = options(self.dir.path(), listener, &self.address);
-        wish(&mut options);
-        options
+        let opened = self.open(|options| {
+            (options.nodes, options.discover) = (nodes.to_vec(), discover.to_vec());
+            if !nodes.contains(&options.peer_address) {
+                options.join = nodes.to_vec();
+            }
+        });
+        opened.await.unwrap()
     }
 }
 
-fn options(dir: &Path, peer_listener: TcpListener, address: &str) -> NodeOptions {
+fn options(dir: &Path, address: &str) -> NodeOptions {
     NodeOptions {
         storage: StorageKind::Redb,
         data_dir: dir.to_owned(),
-        cache_bytes: 16 << 20,
-        clock: Arc::new(SystemClock),
-        peer_listener: peer_listener.into(),
         peer_address: address.to_owned(),
         client_address: "127.0.0.1:1".to_owned(),
         admin_address: "127.0.0.1:1".to_owned(),
-        zone: String::new(),
-        nodes: Vec::new(),
-        join: Vec::new(),
         groups: 3,
-        replication_factor: 3,
         heartbeat: Duration::from_millis(200),
-        election_timeout: Duration::from_millis(1500),
-        keep_log_bytes: 64 << 20,
-        upgrade_after: Duration::ZERO,
-        versions: Versions::KNOWN,
-        platform: Platform::default(),
+        ..NodeOptions::default()
     }
 }
 
@@ -194,6 +173,10 @@ pub(crate) async fn places(count: usize) -> (Vec<Place>, Vec<String>) {
 
 /// A cluster of three nodes where each group is on one of them.
 pub(crate) async fn scattered() -> (Vec<Place>, Vec<Node>) {
+    scattered_with(&|_| {}).await
+}
+
+pub(crate) async fn scattered_with(wish: &dyn Fn(&mut NodeOptions)) -> (Vec<Place>, Vec<Node>) {
     let (mut places, addresses) = places(3).await;
     let opened = places.iter_mut().map(|place| {
         let addresses = addresses.clone();
@@ -201,6 +184,7 @@ pub(crate) async fn scattered() -> (Vec<Place>, Vec<Node>) {
             options.nodes = addresses;
             options.replication_factor = 1;
             options.groups = 6;
+            wish(options);
         })
     });
     let opened = futures_util::future::join_all(opened).await;
@@ -276,7 +260,7 @@ pub(crate) async fn read_all(node: &Node, stream: &str, consistency: Consistency
             consistency,
             renews: false,
         };
-        let result = node.streams().read(&name(stream), read).await.unwrap();
+        let result = node.streams().read(Client::node(), &name(stream), read).await.unwrap();
         result.runs.iter().for_each(|run| text.extend_from_slice(&run.payload));
         if result.at_tail {
             return String::from_utf8(text).unwrap();
@@ -286,7 +270,16 @@ pub(crate) async fn read_all(node: &Node, stream: &str, consistency: Consistency
 }
 
 pub(crate) async fn append(node: &Node, stream: &str, text: &str) -> Appended {
-    node.streams().append(&name(stream), append_text(text)).await.unwrap()
+    node.streams()
+        .append(
+            Client::node(),
+            &name(stream),
+            append_text(text),
+            WriteOptions::default(),
+        )
+        .await
+        .unwrap()
+        .result
 }
 
 /// Checks that all replicas of a group have the same state at the same position. Every test with several nodes should end

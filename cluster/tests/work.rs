@@ -4,7 +4,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use weir_budget::Client;
 use weir_cluster::{Node, RepairOptions, WorkSummary};
+use weir_protocol::service::WriteOptions;
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::support::{Place, append, create_text, name, three, until_led};
@@ -17,7 +19,10 @@ async fn fill(node: &Node) {
     until_led(node).await;
     for number in 0..STREAMS {
         let stream = format!("s/{number}");
-        node.streams().create(&name(&stream), create_text()).await.unwrap();
+        node.streams()
+            .create(Client::node(), &name(&stream), create_text(), WriteOptions::default())
+            .await
+            .unwrap();
         append(node, &stream, &"x".repeat(STREAM_BYTES)).await;
     }
 }

@@ -128,7 +128,7 @@ async fn client(machine: Rc<Machine>, clients: Rc<Clients>) {
     let streams = loop {
         sleep(PAUSE).await;
         if let Some(node) = machine.node.borrow().as_ref().map(Arc::clone) {
-            break node.stream_api();
+            break node.streams();
         }
     };
     let names = (0..STREAMS).filter_map(|stream| StreamName::new(&format!("{}/{stream}", machine.number)).ok());

@@ -13,7 +13,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::sync::Notify;
 use turmoil::net::TcpListener;
 use weir_cluster::{
-    Network, Node, NodeOptions, NodeSetup, Platform, Probe, RepairOptions, StorageKind, Threads, TierOptions,
+    DeliveryOptions, Network, Node, NodeOptions, Platform, Probe, RepairOptions, StorageKind, Threads, TierOptions,
 };
 use weir_http::{FrontEnd, Settings, ShutdownSignal};
 use weir_journal::Journal;
@@ -138,12 +138,7 @@ impl Drop for Running {
     }
 }
 
-fn options(
-    machine: &Machine,
-    plan: &ClusterPlan,
-    peer_listener: weir_cluster::PeerListener,
-    network: SimNetwork,
-) -> NodeOptions {
+fn options(machine: &Machine, plan: &ClusterPlan, network: SimNetwork) -> NodeOptions {
     let name = node_name(machine.number - network.offset);
     let nodes = (1..=plan.nodes).map(|node| format!("{}:{PEER_PORT}", node_name(node)));
     NodeOptions {
@@ -151,19 +146,20 @@ fn options(
         data_dir: PathBuf::from(DATA_DIR),
         cache_bytes: 4 << 20,
         clock: Arc::new(machine.clock.clone()),
-        peer_listener,
         peer_address: format!("{name}:{PEER_PORT}"),
         client_address: format!("{name}:{CLIENT_PORT}"),
         admin_address: format!("{name}:{ADMIN_PORT}"),
-        zone: String::new(),
         nodes: if plan.nodes == 1 { Vec::new() } else { nodes.collect() },
-        join: Vec::new(),
         groups: plan.groups,
-        replication_factor: 3,
         heartbeat: plan.heartbeat,
         election_timeout: plan.election_timeout,
         keep_log_bytes: plan.keep_log_bytes,
-        upgrade_after: Duration::ZERO,
+        always_keeps_log_for_members: plan.keeps_log_for_absent_members,
+        tier: machine.tier.clone(),
+        delivery: DeliveryOptions {
+            transport: Some(Arc::clone(&machine.poster) as Arc<dyn Transport>),
+            ..DeliveryOptions::default()
+        },
         versions: machine.program.get().versions(),
         platform: Platform {
             disk: Arc::new(machine.disk.clone()),
@@ -171,6 +167,7 @@ fn options(
             network: Network::Other(Arc::new(network)),
             threads: Threads::None(Arc::clone(&machine.steps) as Arc<dyn weir_cluster::StepJournal>),
         },
+        ..NodeOptions::default()
     }
 }
 
@@ -199,13 +196,9 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
     let listening = listen_for_peers(tls.clone()).await?;
     // The machines of a copy follow those of its original.
     let offset = (machine.number - 1) / plan.nodes * plan.nodes;
-    let options = options(machine, plan, listening, SimNetwork { tls, offset });
+    let options = options(machine, plan, SimNetwork { tls, offset });
     let program = machine.program.get();
-    let mut setup = NodeSetup::from(options).with_tier(machine.tier.clone());
-    if plan.keeps_log_for_absent_members {
-        setup = setup.with_log_for_absent_members(true);
-    }
-    let node = Arc::new(Node::open(setup).await?);
+    let node = Arc::new(Node::open(options, listening).await?);
     if machine.program.get() != program {
         // The program was replaced while the node was opening, so the node missed the request to stop.
         node.close().await?;
@@ -218,10 +211,9 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
         ..Settings::default()
     };
     let (_trigger, shutdown) = ShutdownSignal::new();
-    node.post_webhooks_by(Arc::clone(&machine.poster) as Arc<dyn Transport>);
     node.probe().delay_subscription_commands(crate::window::delay);
-    let front_end = FrontEnd::new(node.stream_api(), node.clock(), settings, shutdown);
-    let front_end = front_end.with_subscriptions(node.admin().subscription_api());
+    let front_end = FrontEnd::new(node.streams(), node.clock(), settings, shutdown);
+    let front_end = front_end.with_subscriptions(node.subscriptions());
     trace::line(&format!("n{} is open", machine.number));
     Ok(tokio::select! {
         failure = node.failed() => match node.wants_restart() {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use weir_bucket::{BucketError, Folder, S3};
 use weir_cluster::meta::NodeUuid;
-use weir_cluster::{NodeSetup, Restore, Series, TierOptions};
+use weir_cluster::{Restore, RestoreHook, Series, TierOptions};
 
 use crate::config::{Config, Storage};
 use crate::data_dir;
 
 /// Configured clients, which have not connected yet.
 pub(crate) struct ObjectStorage {
-    tier: Option<TierOptions>,
+    pub(crate) tier: Option<TierOptions>,
     restore: Option<Restore>,
 }
 
@@ -43,15 +43,15 @@ impl ObjectStorage {
         })
     }
 
-    /// Adds the cold tier and the restore, if they are configured, to a node's setup.
-    pub(crate) fn set_up(&self, setup: NodeSetup, config: &Config) -> NodeSetup {
-        let setup = setup.with_tier(self.tier.clone());
+    /// Restores the configured backup, if there is one.
+    pub(crate) fn restore_hook(&self, config: &Config) -> Option<RestoreHook> {
         let dir = config.data_dir.clone();
-        let Some(mut restore) = self.restore.clone() else {
-            return setup;
-        };
-        setup.with_restore(move |node: NodeUuid| {
-            let latest = Series(restore.backup).find_latest().map_err(|error| error.to_string())?;
+        let restore = self.restore.clone()?;
+        Some(Arc::new(move |node: NodeUuid| {
+            let mut restore = restore.clone();
+            let latest = Series(restore.backup)
+                .find_latest()
+                .map_err(|error| error.to_string())?;
             let backup = latest.folder.path().display();
             let cluster = &latest.manifest.cluster;
             tracing::info!(%backup, cluster, begun = latest.when(), "restoring a backup as a new cluster");
@@ -70,6 +70,6 @@ impl ObjectStorage {
                 "the backup is restored"
             );
             Ok(())
-        })
+        }))
     }
 }

@@ -14,8 +14,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tower::util::BoxCloneService;
 use weir_budget::Governor;
 use weir_cluster::{
-    Node, NodeOptions, OpenError, PeerListener, Platform, SharedSettings, StorageKind, Supervisor, SystemClock,
-    Versions,
+    DeliveryOptions, Node, NodeOptions, OpenError, OwnSettings, Platform, SharedSettings, StorageKind, Supervisor,
 };
 use weir_http::{ConnectionLimits, Drain, FrontEnd, Observer, STALL_TIMEOUT, ShutdownSignal, Trigger};
 use weir_tls::{ClientsTls, ServerFiles, TlsError};
@@ -25,15 +24,12 @@ use crate::admin::{self, Hosts, Phase, Readiness};
 use crate::config::{Advertised, Bound, Config, Mode, Storage, Switch, Unreachable, Wanted};
 use crate::data_dir::{self, DataDir, DataDirError};
 use crate::exit::Exit;
-use crate::exposure;
 use crate::logins::{self, Logins, LoginsError};
 use crate::object_storage::ObjectStorage;
-use crate::open_files;
-use crate::peer_tls;
 use crate::signals::{Parent, Signals};
-use crate::systemd;
 use crate::telemetry::{self, Metrics};
 use crate::traces::Traces;
+use crate::{exposure, open_files, peer_tls, systemd};
 
 /// Time limit for flushing the storage on shutdown, after requests had their `drain_timeout`.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -353,16 +349,22 @@ impl<'a> Process<'a> {
             "opening the node"
         );
         let (network, peer_listener) = peer_tls::open(config, peer_listener)?;
-        let mut options = node_options(config, mode, peer_listener, advertised);
-        options.platform.network = network;
-        let options = options.with_memory(config.announce_memory());
-        let options = options.with_shared_settings(self.shared_settings());
-        let options = options.with_discover(config.discover.clone());
-        let options = self.object_storage.set_up(options.with_splits(config.splits()), config);
-        Ok(match config.force_new_cluster {
-            Wanted::Yes => Node::open_as_new_cluster(options).await?,
-            Wanted::No => Node::open(options).await?,
-        })
+        let options = NodeOptions {
+            restore: self.object_storage.restore_hook(config),
+            tier: self.object_storage.tier.clone(),
+            delivery: DeliveryOptions {
+                transport: Some(Arc::<Poster>::clone(&self.poster)),
+                base_url: config.http().base_url(),
+                client_scheme: Some(config.scheme()),
+            },
+            settings: OwnSettings(Some(Arc::new(self.shared_settings()))),
+            platform: Platform {
+                network,
+                ..Platform::default()
+            },
+            ..node_options(config, mode, advertised)
+        };
+        Ok(Node::open(options, peer_listener).await?)
     }
 
     fn shared_settings(&self) -> impl Fn() -> SharedSettings + use<> {
@@ -391,7 +393,7 @@ impl<'a> Process<'a> {
 
     /// Adds what the front ends of both ports have in common.
     fn configure_front_end(&self, node: &Node, front_end: FrontEnd, logins: Option<weir_http::Logins>) -> FrontEnd {
-        let mut front_end = front_end.with_subscriptions(node.admin().subscription_api());
+        let mut front_end = front_end.with_subscriptions(node.subscriptions());
         front_end = front_end.with_roots(self.config.roots());
         if let Some(logins) = logins {
             front_end = front_end.with_logins(logins);
@@ -417,14 +419,9 @@ impl<'a> Process<'a> {
             cause,
         })?;
         let (trigger, shutdown) = ShutdownSignal::new();
-        node.post_webhooks_by(Arc::<Poster>::clone(&self.poster));
-        node.set_client_scheme(if config.http().is_encrypted { "https" } else { "http" });
-        if let Some(base_url) = config.http().base_url() {
-            node.name_root(base_url);
-        }
         // One limiter and one set of budgets for both ports, so that a client cannot double its share.
         let logins = logins::for_clients(self.logins.as_deref(), config.limits());
-        let front_end = FrontEnd::new(node.stream_api(), node.clock(), config.http(), shutdown.clone());
+        let front_end = FrontEnd::new(node.streams(), node.clock(), config.http(), shutdown.clone());
         let on_admin_port = front_end.sibling(config.admin_http(client_url));
         self.readiness
             .serve_streams(self.configure_front_end(node, on_admin_port, logins.clone()));
@@ -558,7 +555,7 @@ async fn bind(key: &'static str, address: SocketAddr) -> Result<(TcpListener, So
     Ok((listener, bound))
 }
 
-fn node_options(config: &Config, mode: Mode, peer_listener: PeerListener, advertised: Advertised) -> NodeOptions {
+fn node_options(config: &Config, mode: Mode, advertised: Advertised) -> NodeOptions {
     let join = config.join_addresses(&advertised.peer).to_vec();
     NodeOptions {
         storage: match config.storage {
@@ -568,22 +565,23 @@ fn node_options(config: &Config, mode: Mode, peer_listener: PeerListener, advert
         },
         data_dir: config.data_dir.clone(),
         cache_bytes: usize::try_from(config.cache_bytes).unwrap_or(usize::MAX),
-        clock: Arc::new(SystemClock),
-        peer_listener,
+        memory: config.announce_memory(),
         peer_address: advertised.peer,
         client_address: advertised.client,
         admin_address: advertised.admin,
         zone: config.zone.clone(),
         nodes: config.nodes.clone(),
         join,
+        discover: config.discover.clone(),
+        forces_new_cluster: config.force_new_cluster == Wanted::Yes,
         groups: config.groups(mode),
+        splits: config.splits(),
         replication_factor: config.replication_factor,
         heartbeat: config.heartbeat_interval,
         election_timeout: config.election_timeout,
         keep_log_bytes: config.keep_log_bytes,
         upgrade_after: config.upgrade_after,
-        versions: Versions::KNOWN,
-        platform: Platform::default(),
+        ..NodeOptions::default()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Random histories: eight groups give the same responses as one store.
 
-#![allow(deprecated, reason = "these tests use the released trait")]
-
-use weir_protocol::{DeleteFailure, HeadError, Run};
-use weir_storage::{MemoryStorage, Moment, Storage as _};
+use weir_protocol::{DeleteFailure, Run};
+use weir_storage::command::{self, Batch, Operation};
+use weir_storage::contract::Storage as _;
+use weir_storage::{MemoryStorage, Moment};
 
 use super::*;
 
@@ -17,9 +17,16 @@ fn response(result: ReadResult) -> Answer {
     (result.into_chunks().concat(), lengths, next, at_tail, closed)
 }
 
+fn execute<O: Operation>(one: &MemoryStorage, operation: O, now: Moment) -> O::Output {
+    let mut applied = one.apply(Batch::of([operation], now)).unwrap();
+    O::output(Ok(applied.replies.remove(0)))
+}
+
 /// Mostly the end of a message of `source`.
 fn random_offset(random: &mut fastrand::Rng, one: &MemoryStorage, source: &StreamName, now: Moment) -> u64 {
-    let read = one.read(source, ReadFrom::Start, 1 << 20, now).map(response);
+    let read = one
+        .read(source, ReadFrom::Start, 1 << 20, now)
+        .map(|read| response(read.result));
     let (_, lengths, ..) = read.unwrap_or_default();
     match random.u8(..4) {
         0 => random.u64(..40),
@@ -68,14 +75,14 @@ async fn run(seed: u64) {
     for step in 0..STEPS {
         let now = Moment::from(world.clock.now());
         let name = &names[random.usize(..names.len())];
-        let is_free = one.head(name, now) == Err(HeadError::NotFound);
+        let is_free = one.head(name, now) == Err(HeadFailure::NotFound);
         let is_json = names.iter().position(|other| other == name).unwrap() % 2 == 0;
         let context = format!("seed {seed}, step {step}, {name}");
         match random.u8(..10) {
             // Mostly creates free names, and does something else to existing ones.
             dice if dice == 0 || (is_free && dice < 9) => {
                 let create = random_create(&mut random, &one, &names, is_json, now);
-                let expected = one.create_stream(name, create.clone(), now).map_err(Into::into);
+                let expected = plain(execute(&one, command::Create::new(name.clone(), create.clone()), now));
                 assert_eq!(
                     world.create(name, create.clone()).await,
                     expected,
@@ -92,11 +99,11 @@ async fn run(seed: u64) {
                 let words: Vec<&str> = (0..count).map(|_| words[random.usize(..words.len())]).collect();
                 let mut append = append(if is_json { "application/json" } else { "text/plain" }, &words);
                 append.close = random.u8(..20) == 0;
-                let expected = one.append(name, append.clone(), now).map_err(Into::into);
+                let expected = plain(execute(&one, command::Append::new(name.clone(), append.clone()), now));
                 assert_eq!(world.try_append(name, append).await, expected, "{context}");
             }
             5..=6 => {
-                let expected = one.delete(name, now).map_err(Into::into);
+                let expected = one.delete(name, now);
                 assert_eq!(world.try_delete(name).await, expected, "{context}");
                 assert!(!matches!(expected, Err(DeleteFailure::Fault(_))));
                 world.settle_all().await;
@@ -108,7 +115,7 @@ async fn run(seed: u64) {
                     _ => ReadFrom::At(Offset::new(random_offset(&mut random, &one, name, now)).unwrap()),
                 };
                 let max_bytes = random.u64(0..60);
-                let expected = one.read(name, from, max_bytes, now).map(response).map_err(Into::into);
+                let expected = one.read(name, from, max_bytes, now).map(|read| response(read.result));
                 let read = world.read(name, from, max_bytes).await.map(response);
                 assert_eq!(read, expected, "{context}: {from:?}, {max_bytes}");
                 bytes_read += expected.map_or(0, |(bytes, ..)| bytes.len());
@@ -127,13 +134,12 @@ async fn run(seed: u64) {
         assert_eq!(
             read,
             one.read(name, ReadFrom::Start, 1 << 20, world.clock.now().into())
-                .map(response)
-                .map_err(Into::into),
+                .map(|read| response(read.result)),
             "{name}"
         );
     }
     for name in &names {
-        let expected = one.delete(name, world.clock.now().into()).map_err(Into::into);
+        let expected = one.delete(name, world.clock.now().into());
         assert_eq!(world.try_delete(name).await, expected, "{name}");
         world.settle_all().await;
     }
@@ -141,7 +147,7 @@ async fn run(seed: u64) {
     for name in &names {
         assert_eq!(
             one.head(name, world.clock.now().into()),
-            Err(HeadError::NotFound),
+            Err(HeadFailure::NotFound),
             "{name}"
         );
         assert_eq!(world.head(name).await, Err(HeadFailure::NotFound), "{name}");

@@ -13,7 +13,6 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use weir_budget::Client;
-use weir_consensus::version::Versions;
 use weir_protocol::{
     Append, AppendFailure, Appended, Clock, Consistency, ContentType, Create, CreateFailure, CreateStreamResult,
     Created, DeleteFailure, ForkRequest, HeadFailure, Lifetime, Offset, Payload, Read, ReadFailure, ReadFrom,
@@ -54,29 +53,20 @@ struct World {
 async fn open(dir: &Path, clock: &Arc<TestClock>) -> Node {
     let peer_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peer_address = peer_listener.local_addr().unwrap().to_string();
-    let node = Node::open(NodeOptions {
+    let options = NodeOptions {
         storage: StorageKind::Redb,
         data_dir: dir.to_owned(),
         cache_bytes: 64 << 20,
         clock: Arc::clone(clock) as Arc<dyn Clock>,
-        peer_listener: peer_listener.into(),
         peer_address,
-        client_address: "127.0.0.1:1".to_owned(),
-        admin_address: "127.0.0.1:2".to_owned(),
-        zone: String::new(),
-        nodes: Vec::new(),
-        join: Vec::new(),
         groups: GROUPS,
         replication_factor: 1,
         heartbeat: Duration::from_millis(100),
         election_timeout: Duration::from_millis(1000),
         keep_log_bytes: 1 << 20,
-        upgrade_after: Duration::ZERO,
-        versions: Versions::KNOWN,
-        platform: Platform::default(),
-    })
-    .await
-    .unwrap();
+        ..NodeOptions::default()
+    };
+    let node = Node::open(options, peer_listener.into()).await.unwrap();
     for group in node.cluster_streams().router.groups() {
         while !group.host.leads() {
             tokio::time::sleep(Duration::from_millis(10)).await;

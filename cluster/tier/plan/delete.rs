@@ -150,7 +150,7 @@ pub(crate) fn prunable(foreign: &[ObjectId], lost_bytes: u64) -> Result<Vec<Obje
 
 #[cfg(test)]
 mod tests {
-    use weir_storage::split::Ownership;
+    use weir_storage::features::split::Ownership;
 
     use super::Disposition::{Delete, Fence, Forget, Keep};
     use super::Reason::{Backup, Foreign, Grace, LastCopy, Live, Split};
@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn unindexed_object_is_deleted_only_if_own_history_can_have_left_it() {
-        const UPLOAD: u64 = 7 << weir_storage::tier::UPLOAD_BITS | 3;
+        const UPLOAD: u64 = 7 << weir_storage::features::tier::UPLOAD_BITS | 3;
         let mut facts = facts(|facts| {
             facts.bucket.uploads.push(UPLOAD);
             facts.bucket.unrecorded_before = id(LINEAGE, 2).epoch;

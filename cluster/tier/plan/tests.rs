@@ -4,16 +4,16 @@
 //! it was made, as by a deposed leader. After every step, the bucket must have all that the index, the backups in progress and
 //! the children of splits need.
 
-#![allow(deprecated, reason = "these tests use the released trait")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tempfile::TempDir;
 use weir_protocol::{ContentType, Create, Lifetime, Payload, StreamName, Timestamp};
-use weir_storage::tier::{self, Block, Command, ObjectId, Pack, Publish, Update};
-use weir_storage::{ExtendedBatch, ExtendedOp, Moment, Op, RedbOptions, RedbStorage, RulesVersion, Storage};
+use weir_storage::command::{self, Batch};
+use weir_storage::contract::Storage;
+use weir_storage::features::tier::{self, Block, Command, ObjectId, Pack, Publish, Update};
+use weir_storage::{Moment, RedbOptions, RedbStorage, RulesVersion};
 
 use super::delete::{self, ClusterFacts, Disposition};
 use crate::lease::Lease;
@@ -98,7 +98,7 @@ impl World {
             aborted_child: 0,
             children: Vec::new(),
         };
-        world.apply(Op::Upgrade(RulesVersion::NEWEST));
+        world.apply(command::Upgrade::new(RulesVersion::NEWEST));
         world
     }
 
@@ -106,16 +106,14 @@ impl World {
         Timestamp::from_millis(self.now_ms).into()
     }
 
-    fn apply(&self, op: impl Into<ExtendedOp>) {
-        let mut batch = ExtendedBatch::default();
-        batch.commands.push((self.now(), op.into()));
-        self.store.apply_extended(batch).unwrap();
+    fn apply(&self, command: impl Into<command::Command>) {
+        self.store.apply(Batch::of([command], self.now())).unwrap();
     }
 
     fn command(&self, change: impl FnOnce(&mut Command)) {
         let mut command = Command::default();
         change(&mut command);
-        self.apply(Op::Tier(Box::new(command)));
+        self.apply(command);
     }
 
     fn live(&self) -> Vec<ObjectId> {
@@ -147,7 +145,7 @@ impl World {
     fn change_stream(&mut self) {
         let name = StreamName::new(&format!("s{}", self.random.u32(..STREAMS))).unwrap();
         if self.random.bool() {
-            return self.apply(Op::Delete(name));
+            return self.apply(command::Delete::new(name));
         }
         let create = Create {
             content_type: Some(ContentType::octet_stream()),
@@ -156,7 +154,7 @@ impl World {
             closed: false,
             fork: None,
         };
-        self.apply(Op::Create(name, create));
+        self.apply(command::Create::new(name, create));
     }
 
     /// Stores an object with all new payload, and with the blocks of up to two live objects.
@@ -168,7 +166,7 @@ impl World {
         };
         let mut update = Update::default();
         update.begin_upload = Some(id.random);
-        self.apply(ExtendedOp::Bucket(Box::new(update)));
+        self.apply(update);
         let mut pack = Pack::with_index(id, 0);
         let replica = self.store.replica().unwrap();
         for mut stream in replica.scan_tier(None, Duration::ZERO, self.now()).unwrap().candidates {
@@ -191,7 +189,7 @@ impl World {
         let mut update = Update::default();
         update.location = "s3://bucket".to_owned();
         update.publish = take_any(&mut self.random, &mut self.uploads);
-        self.apply(ExtendedOp::Bucket(Box::new(update)));
+        self.apply(update);
     }
 
     /// A backup renews its hold within the grace period, but may use all of it.
