@@ -71,9 +71,9 @@ pub(crate) const RELEASE_WAIT: Duration = Duration::from_secs(1);
 /// How often a leader checks for due work of subscriptions, unless it is triggered earlier.
 pub(crate) const SUBSCRIPTION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a leader counts its subscriptions for metrics, at most, and how many entries it reads at a time.
+/// How often a leader counts its subscriptions for metrics, at most.
 pub(crate) const SUBSCRIPTION_COUNT_INTERVAL: Duration = Duration::from_secs(10);
-/// See [`SUBSCRIPTION_COUNT_INTERVAL`].
+/// The entries that such a count reads at a time.
 pub(crate) const COUNT_PAGE_ENTRIES: usize = 1024;
 /// The pause after a count, as a multiple of the time that the count took.
 pub(crate) const SUBSCRIPTION_COUNT_PAUSES: u32 = 200;
@@ -111,9 +111,9 @@ pub(crate) const MIN_FULL_PAGE_LINKS: usize = 128;
 /// How long a claim or a wake waits for optional stream positions.
 pub(crate) const OPTIONAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Notifications that a group delivers in one round, and the subscriptions that get one of them at a time.
+/// Notifications that a group delivers in one round.
 pub(crate) const NOTIFICATIONS_PER_ROUND: usize = 64;
-/// See [`NOTIFICATIONS_PER_ROUND`].
+/// The subscriptions that get one notification at a time.
 pub(crate) const WATCHERS_PER_NOTIFICATION: usize = 256;
 /// With long names and patterns, a round has fewer watchers.
 pub(crate) const NOTIFIED_BYTES_PER_ROUND: usize = 256 * 1024;
@@ -143,9 +143,9 @@ pub(crate) const WEBHOOK_SLOTS: usize = 1024;
 /// make a webhook take about 150 KiB, with its certificates and its response.
 pub(crate) const WEBHOOK_BODY_BYTES_PER_SLOT: u64 = 32 * 1024;
 
-/// Webhooks that a node has in flight for one tenant, in all and to one host, without the slow ones.
+/// Webhooks that a node has in flight for one tenant, without the slow ones.
 pub(crate) const WEBHOOKS_IN_FLIGHT: usize = 256;
-/// See [`WEBHOOKS_IN_FLIGHT`].
+/// How many of them may go to one host.
 pub(crate) const WEBHOOKS_PER_HOST: usize = 32;
 
 /// The duration after which a webhook counts as slow. It may last as long as its lease, but must not hold up others.
@@ -154,9 +154,9 @@ pub(crate) const WEBHOOK_SLOW_AFTER: Duration = Duration::from_secs(30);
 /// How often to check whether a slow webhook's response is still needed.
 pub(crate) const SLOW_WEBHOOK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Slow webhooks that a node has in flight for one tenant, in all and to one host. Further ones are aborted.
+/// Slow webhooks that a node has in flight for one tenant. Further ones are aborted.
 pub(crate) const SLOW_WEBHOOKS: usize = 512;
-/// See [`SLOW_WEBHOOKS`].
+/// How many slow ones may go to one host.
 pub(crate) const SLOW_WEBHOOKS_PER_HOST: usize = 128;
 
 /// Due webhooks that a leader looks up in one round.
@@ -296,9 +296,9 @@ pub(crate) const SWEEP_LOOK_BACK_BYTES: u64 = 4096;
 /// How long a sweep searches for one stream's boundary. A fork's may be in a group that is unavailable.
 pub(crate) const SWEEP_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a request waits for the new owner of a slot that a split has taken, and how often it tries the old one meanwhile.
+/// How long a request waits for the new owner of a slot that a split has taken.
 pub(crate) const REROUTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// See [`REROUTE_TIMEOUT`].
+/// How often it tries the old owner meanwhile.
 pub(crate) const REROUTE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The size of a chunk of a store's copy, and the most chunks that one copy may have in flight.

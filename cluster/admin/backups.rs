@@ -47,9 +47,7 @@ impl Admin {
             export(&exported).await
         }
         .boxed();
-        let compresses = hosted.host.rules().has(Feature::CompressedBackups);
-        let prepare_timeout = if compresses { PREPARE_TIMEOUT } else { Duration::MAX };
-        let export = match tokio::time::timeout(prepare_timeout, &mut export).await {
+        let export = match tokio::time::timeout(PREPARE_TIMEOUT, &mut export).await {
             Ok(export) => future::ok(export?).boxed(),
             Err(_) => export.map_err(io::Error::other).boxed(),
         };
@@ -58,7 +56,7 @@ impl Admin {
             export_bytes,
             group: Some((hosted, Hold::FULL_BACKUP)),
             extents: Vec::new(),
-            compresses,
+            compresses: true,
             disk: Arc::clone(&self.manager.context().disk),
             work: Arc::clone(&self.manager.context().work),
         };

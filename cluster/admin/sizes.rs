@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
-use weir_protocol::Feature;
 use weir_storage::features::retention::Totals;
 
 use super::Admin;
@@ -76,9 +75,7 @@ impl Admin {
     /// streams may be some minutes old. A group that is unavailable keeps its last figures, or has none yet.
     pub async fn group_sizes(&self) -> BTreeMap<u64, Totals> {
         let router = self.subscriptions.router();
-        if router.context().has(Feature::Retention) {
-            Arc::clone(&self.sizes).refresh(router.groups()).await;
-        }
+        Arc::clone(&self.sizes).refresh(router.groups()).await;
         self.sizes.totals.lock().clone()
     }
 }

@@ -16,7 +16,6 @@ const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
 /// A node's values of the settings that all nodes should have in common.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct SharedSettings {
     /// Whether the node has authentication.
     pub has_auth: bool,
@@ -47,12 +46,7 @@ impl OwnSettings {
         for (key, secret) in own.secrets {
             let salted = [cluster.as_bytes(), key.as_bytes(), &secret].concat();
             let digest = ring::digest::digest(&ring::digest::SHA256, &salted);
-            let value = digest
-                .as_ref()
-                .iter()
-                .take(8)
-                .map(|byte| format!("{byte:02x}"))
-                .collect();
+            let value = hex::encode(&digest.as_ref()[..8]);
             let is_secret = true;
             settings.push(pb::Setting { key, value, is_secret });
         }

@@ -22,7 +22,6 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(600);
 
 /// How many groups a new cluster has, and when groups are split without a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SplitOptions {
     /// Whether a new cluster begins with one group per node. [`crate::NodeOptions::groups`] then counts only if one of its
     /// first nodes is too old for splits.

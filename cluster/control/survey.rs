@@ -144,8 +144,8 @@ impl Survey {
             let body = Bytes::from(request.encode_to_vec());
             let response = self.peers.call_at(&address, Method::Hello, body, SURVEY_TIMEOUT);
             let hello = pb::HelloReply::decode(response.await.ok()?).ok()?;
-            // An empty or damaged node may wait at the address. The first release reports no id.
-            if hello.node != node && hello.newest_version > DEFAULT_VERSIONS.newest {
+            // An empty or damaged node may wait at the address.
+            if hello.node != node {
                 return None;
             }
             let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);

@@ -26,11 +26,6 @@ impl StoreFile {
         }
     }
 
-    /// Another file with the same settings.
-    pub(crate) fn at(&self, path: PathBuf) -> Self {
-        Self { path, ..self.clone() }
-    }
-
     /// Opens the store, or creates an empty one.
     pub(crate) fn open(&self) -> Result<Arc<dyn Storage>, StorageError> {
         let store = RedbStorage::open_in(&self.options(), Arc::clone(&self.files))?;

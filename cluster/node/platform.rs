@@ -74,7 +74,6 @@ pub trait StepJournal: Send + Sync + 'static {
     }
 
     /// As [`Self::run_blocking`], where calls take time: the call returns what delivers its result.
-    #[doc(hidden)]
     fn run_and_deliver(&self, call: Call) {
         self.run_blocking(Box::new(move || call()()));
     }

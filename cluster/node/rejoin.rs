@@ -19,7 +19,7 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch as signal;
 use weir_consensus::blocking::blocking;
-use weir_consensus::peer::{CallError, Method, PeerListener, Peers, Status};
+use weir_consensus::peer::{CallError, Method, PeerListener, Peers};
 use weir_consensus::raft::ADVICE;
 use weir_journal::Disk;
 use weir_meta::{ClusterId, Command, NewNode, NodeUuid};

@@ -47,7 +47,6 @@ pub(crate) use scrub::scrub_step;
 
 /// When a node scrubs, repairs and erases automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RepairOptions {
     /// How often each store is scrubbed. Zero: only on request.
     pub scrub_interval: Duration,

@@ -3,7 +3,7 @@
 use ring::hmac;
 use weir_meta::TokenInfo;
 use weir_storage::features::subscriptions::Selection;
-use weir_subscription::{Code, Owner, Refusal, SubscriptionFailure, TokenKey, WakeToken};
+use weir_subscription::{Code, Owner, Refusal, SubscriptionFailure, WakeToken};
 
 use super::Service;
 

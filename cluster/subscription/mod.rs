@@ -64,4 +64,4 @@ pub(crate) use duties::spawn;
 pub use keys::NextKey;
 pub(crate) use ops::serve_subscription;
 pub(crate) use positions::seen;
-pub(crate) use service::{Service, time_of_day};
+pub(crate) use service::Service;

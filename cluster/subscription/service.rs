@@ -206,7 +206,7 @@ impl Service {
 }
 
 /// Converts a time on the steady clock to the time of day, by the difference between the two clocks at `now`.
-pub(crate) fn time_of_day(now: weir_storage::Moment, steady_ms: u64) -> Option<Timestamp> {
+fn time_of_day(now: weir_storage::Moment, steady_ms: u64) -> Option<Timestamp> {
     let wall_ms = steady_ms
         .saturating_add(now.wall.as_millis())
         .checked_sub(now.steady.as_millis());

@@ -207,7 +207,7 @@ impl Service {
             login: subscription.owner.clone(),
             ..WakeToken::default()
         };
-        let token = self.issue(&secrets.token_key(), &subscription.id, &token);
+        let token = secrets.token_key().issue(&subscription.id, &token);
         let key = secrets.signing_keys().into_iter().next();
         let key = key.ok_or("no key is available to sign the webhook")?;
         let seconds = self.wall_seconds();

@@ -4,12 +4,12 @@ use weir_budget::Client;
 use weir_cluster::Node;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{Create, Offset, json};
-use weir_subscription::{Acknowledgement, Claimed, Code, Refusal};
+use weir_subscription::{Acknowledgement, Claimed, Code, SubscriptionFailure};
 
 use crate::subscriptions::{BASE_URL, create_json, pull, write};
 use crate::support::{Place, name, until_led};
 
-async fn acknowledge(node: &Node, claimed: &Claimed, position: u64) -> Result<bool, Refusal> {
+async fn acknowledge(node: &Node, claimed: &Claimed, position: u64) -> Result<bool, SubscriptionFailure> {
     let said = Acknowledgement {
         wake_id: claimed.subscription.wake.clone().unwrap().id,
         generation: claimed.subscription.generation,
@@ -50,19 +50,19 @@ async fn ack_inside_message_is_refused() {
             false => Err(Code::InvalidOffset),
         };
         let result = acknowledge(&node, &claimed, position).await;
-        assert_eq!(result.map_err(|refusal| refusal.code), expected, "{position}");
+        assert_eq!(result.map_err(|refusal| refusal.code()), expected, "{position}");
     }
     let nonsense = br#"{"wake_id": "w", "generation": 1, "acks": [{"stream": "in/a", "offset": "-1"}]}"#;
     let nonsense = Acknowledgement::parse(nonsense).unwrap();
     let (_, offset) = nonsense.acks[0];
     let refused = acknowledge(&node, &claimed, offset.position()).await.unwrap_err();
-    assert_eq!(refused.code, Code::InvalidOffset);
+    assert_eq!(refused.code(), Code::InvalidOffset);
     // Whoever has no token does not get so far.
     let refused = node
         .subscriptions()
         .acknowledge(Client::node(), "s", "false", nonsense, false)
         .await;
-    assert_eq!(refused.unwrap_err().code, Code::TokenInvalid);
+    assert_eq!(refused.unwrap_err().code(), Code::TokenInvalid);
     assert_eq!(acknowledge(&node, &claimed, tail).await, Ok(false));
     node.close().await.unwrap();
 }
@@ -101,7 +101,7 @@ async fn refusals_reveal_neither_streams_nor_subscriptions() {
         assert_eq!(subscriptions.authenticate(id, token).await.unwrap_err(), forged);
     }
     let said = Acknowledgement {
-        wake_id: claimed.subscription.wake.unwrap().id,
+        wake_id: claimed.subscription.wake.clone().unwrap().id,
         generation: claimed.subscription.generation,
         acks: vec![(name("own"), Offset::ZERO); 10_001],
         done: true,
@@ -109,6 +109,6 @@ async fn refusals_reveal_neither_streams_nor_subscriptions() {
     let refused = subscriptions
         .acknowledge(Client::node(), "s", &claimed.token, said, false)
         .await;
-    assert_eq!(refused.unwrap_err().code, Code::InvalidRequest);
+    assert_eq!(refused.unwrap_err().code(), Code::InvalidRequest);
     node.close().await.unwrap();
 }

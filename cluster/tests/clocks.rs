@@ -88,7 +88,7 @@ async fn lone_start_with_wrong_clock_empties_no_stream() {
             )
             .await
             .unwrap();
-        assert_eq!(created.status, CreateStreamResult::AlreadyExists);
+        assert_eq!(created.result.status, CreateStreamResult::AlreadyExists);
         assert_eq!(read_all(&nodes[0], stream, Consistency::Linearizable).await, "precious");
     }
     eventually_async("the node notices its clock", || async {
@@ -204,7 +204,7 @@ async fn pattern_matches_streams_hidden_by_wrong_clock() {
     eventually_async("the stream is back", || async { is_there().await }).await;
     append(&node, "in/1", "news").await;
     eventually_async("the stream wakes the subscription", || async {
-        let links = node.subscriptions().get(Client::node(), "s").await.unwrap().links;
+        let links = node.subscriptions().get(Client::node(), "s").await.unwrap().value.links;
         links.get("in/1").is_some_and(Linked::is_pending)
     })
     .await;

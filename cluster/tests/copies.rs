@@ -303,8 +303,10 @@ async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
     assert_eq!(admin.nodes()[dead].state, "active");
 
     nodes.remove(dead).close().await.unwrap();
-    let mut options = RepairOptions::default();
-    options.replace_after = Duration::from_secs(3);
+    let options = RepairOptions {
+        replace_after: Duration::from_secs(3),
+        ..RepairOptions::default()
+    };
     nodes.iter().for_each(|node| node.configure_repairs(options));
     eventually_async("the replica waits for room", || async {
         let is_settled = admin.status().await.settled;
@@ -334,8 +336,10 @@ async fn copy_that_meets_a_quota_goes_to_another_node() {
         .unwrap();
     cluster.quota.is_set.store(true, Ordering::Relaxed);
     nodes.remove(dead).close().await.unwrap();
-    let mut options = RepairOptions::default();
-    options.replace_after = Duration::from_secs(3);
+    let options = RepairOptions {
+        replace_after: Duration::from_secs(3),
+        ..RepairOptions::default()
+    };
     nodes.iter().for_each(|node| node.configure_repairs(options));
     eventually_async("a copy meets the quota", || async {
         cluster.quota.groups_dir.get().is_some()

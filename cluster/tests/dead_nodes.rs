@@ -24,8 +24,10 @@ async fn in_zones(zones: &[&str]) -> (Vec<Place>, Vec<Node>) {
 }
 
 fn replace_after(nodes: &[Node], seconds: u64) {
-    let mut options = RepairOptions::default();
-    options.replace_after = Duration::from_secs(seconds);
+    let options = RepairOptions {
+        replace_after: Duration::from_secs(seconds),
+        ..RepairOptions::default()
+    };
     nodes.iter().for_each(|node| node.configure_repairs(options));
 }
 

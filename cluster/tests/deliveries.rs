@@ -6,7 +6,7 @@ use weir_protocol::Offset;
 use weir_subscription::{Acknowledgement, Code, Config, Update};
 use weir_test_kit::wait::eventually_async;
 
-use crate::subscriptions::{BASE_URL, finish, pull, write};
+use crate::subscriptions::{BASE_URL, pull, write};
 use crate::support::{Place, append, name, places, scattered, until_led};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -87,7 +87,7 @@ async fn update_changes_delivery_and_misleading_pattern_is_refused() {
     let refused = subscriptions
         .create(Client::node(), None, "t", Config::parse(body).unwrap(), BASE_URL)
         .await;
-    assert_eq!(refused.unwrap_err().code, Code::InvalidRequest);
+    assert_eq!(refused.unwrap_err().code(), Code::InvalidRequest);
     subscriptions
         .create(Client::node(), None, "s", pull("chat/*"), BASE_URL)
         .await

@@ -70,7 +70,7 @@ async fn refuses_streams(node: &Node) -> bool {
     else {
         return false;
     };
-    assert_eq!(error, CreateFailure::Fault(FaultReason::DiskLimit.fault().into()));
+    assert_eq!(error, CreateFailure::Fault(FaultReason::DiskLimit.fault()).into());
     true
 }
 

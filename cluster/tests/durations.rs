@@ -8,9 +8,7 @@ use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_cluster::{Node, NodeOptions};
 use weir_protocol::service::WriteOptions;
-use weir_protocol::{
-    Clock, Consistency, Create, ForkRequest, HeadFailure, Lifetime, Offset, Payload, Precondition, Retention,
-};
+use weir_protocol::{Clock, Consistency, Create, ForkRequest, HeadFailure, Lifetime, Offset, Payload, Retention};
 use weir_subscription::{Code, Config};
 use weir_test_kit::wait::eventually_async;
 
@@ -155,7 +153,7 @@ impl Cluster {
             .subscriptions()
             .claim(Client::node(), None, None, "s", "other".to_owned())
             .await;
-        assert_eq!(claimed.err().map(|refusal| refusal.code), Some(Code::AlreadyClaimed));
+        assert_eq!(claimed.err().map(|refusal| refusal.code()), Some(Code::AlreadyClaimed));
     }
 
     async fn assert_ended(self) {
@@ -196,6 +194,8 @@ async fn create_aging(node: &Node, stream: &str, seconds: u64) {
         seconds: Some(seconds),
     };
     let (streams, stream) = (node.streams(), name(stream));
+    let mut options = WriteOptions::default();
+    options.retention = retention;
     let created = streams.create(Client::node(), &stream, with_message(), options);
     created.await.unwrap();
 }
@@ -338,7 +338,13 @@ async fn groups_work_with_clocks_one_hour_apart() {
         begin_lease(cluster.node(0), &id).await;
         for at in 0..3 {
             let subscriptions = cluster.node(at).subscriptions();
-            let wake = subscriptions.get(Client::node(), &id).await.unwrap().wake.unwrap();
+            let wake = subscriptions
+                .get(Client::node(), &id)
+                .await
+                .unwrap()
+                .value
+                .wake
+                .unwrap();
             let until = subscriptions.time_of_day(&id, wake.lease_until.unwrap()).unwrap();
             let left = until.as_millis().saturating_sub(cluster.clock.now().as_millis());
             // The nodes allow for the delay of a message when they compare their wall clocks.

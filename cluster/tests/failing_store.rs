@@ -129,7 +129,7 @@ async fn quota_refuses_appends_while_reads_deletes_and_restarts_go_on() {
             .streams()
             .append(Client::node(), &name("a"), append_text("lost"), WriteOptions::default())
             .await;
-        assert_eq!(refused, Err(AppendFailure::Fault(StreamFault::StorageFull)));
+        assert_eq!(refused, Err(AppendFailure::Fault(StreamFault::StorageFull).into()));
         assert_eq!(read_all(&node, "a", Consistency::Linearizable).await, "kept");
         if !is_restarted {
             node.streams()

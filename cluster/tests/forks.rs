@@ -53,7 +53,7 @@ async fn forks_between_groups_on_different_nodes() {
             .await
             .unwrap();
         assert_eq!(
-            (created.status, created.next_offset.position()),
+            (created.result.status, created.result.next_offset.position()),
             (CreateStreamResult::Created, end)
         );
         append(node(at + 1), &own, &own).await;
@@ -65,7 +65,7 @@ async fn forks_between_groups_on_different_nodes() {
                 .create(Client::node(), &name(&own), create.clone(), WriteOptions::default())
                 .await
                 .unwrap();
-            assert_eq!(again.status, CreateStreamResult::AlreadyExists);
+            assert_eq!(again.result.status, CreateStreamResult::AlreadyExists);
         }
     }
     // A fork of the youngest stream ends inside a message of the oldest.
@@ -88,7 +88,7 @@ async fn forks_between_groups_on_different_nodes() {
             .read(Client::node(), &name("9"), read)
             .await
             .unwrap();
-        let bytes: Vec<u8> = result.into_chunks().concat();
+        let bytes: Vec<u8> = result.value.value.into_chunks().concat();
         assert_eq!(bytes, b"ro12");
     }
     for at in 0..10_usize {

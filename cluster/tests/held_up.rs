@@ -141,12 +141,13 @@ async fn failed_claim_takes_no_wake() {
         .claim(Client::node(), None, None, id, "w".to_owned())
         .await
         .unwrap_err();
-    assert_ne!(refused.code, Code::AlreadyClaimed);
+    assert_ne!(refused.code(), Code::AlreadyClaimed);
     let wake = node
         .subscriptions()
         .get(Client::node(), id)
         .await
         .unwrap()
+        .value
         .wake
         .unwrap();
     assert_eq!(wake.holder, None);

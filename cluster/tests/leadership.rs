@@ -4,7 +4,7 @@ use weir_cluster::Node;
 use weir_cluster::meta::NodeId;
 use weir_test_kit::wait::eventually_async;
 
-use crate::support::{places, three, until_led};
+use crate::support::{places, three};
 
 async fn lead(asked: &Node, node: u64) {
     let admin = asked.admin();

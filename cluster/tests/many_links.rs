@@ -72,7 +72,7 @@ async fn backlog_is_worked_off_in_several_wakes() {
             .await
     };
     // These take two commands. A wrong ack in the second one must prevent the first.
-    assert_eq!(acknowledge(6, true).await.unwrap_err().code, Code::InvalidOffset);
+    assert_eq!(acknowledge(6, true).await.unwrap_err().code(), Code::InvalidOffset);
     assert_eq!(pending().await, STREAMS as u64);
     assert_eq!(acknowledge(5, true).await, Ok(true));
     assert_eq!(pending().await, STREAMS as u64 - 2);
@@ -163,8 +163,8 @@ async fn long_spelled_names_are_linked_in_pages() {
     };
     subscriptions.link(Client::node(), "b", named).await.unwrap();
     for subscription in [
-        created.subscription,
-        subscriptions.get(Client::node(), "b").await.unwrap(),
+        created.value.subscription,
+        subscriptions.get(Client::node(), "b").await.unwrap().value,
     ] {
         let links = subscription.links.into_iter();
         let stored = links.map(|(stream, link)| (stream, link.spelling.unwrap()));
@@ -173,7 +173,7 @@ async fn long_spelled_names_are_linked_in_pages() {
     let none = subscriptions
         .link(Client::node(), "missing", StreamPositions::default())
         .await;
-    assert_eq!(none.unwrap_err().code, Code::NotFound);
+    assert_eq!(none.unwrap_err().code(), Code::NotFound);
     node.close().await.unwrap();
 }
 
@@ -182,7 +182,7 @@ async fn create(node: &Node, id: &str) -> Result<bool, Code> {
         .subscriptions()
         .create(Client::node(), None, id, pull("none"), BASE_URL)
         .await;
-    created.map(|created| created.is_new).map_err(|refusal| refusal.code)
+    created.map(|created| created.is_new).map_err(|refusal| refusal.code())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -230,7 +230,7 @@ async fn policy_limits_subscriptions_of_all_groups() {
     let link = async |id, stream: &str| {
         let named = StreamPositions::from_iter([(stream.to_owned(), StreamPosition::default())]);
         let linked = nodes[1].subscriptions().link(Client::node(), id, named).await;
-        linked.map_err(|refusal| refusal.code)
+        linked.map_err(|refusal| refusal.code())
     };
     for (id, second) in [("teams/red//a", Err(Code::TooMany)), ("acme2/a", Ok(()))] {
         let results = tokio::join!(link(id, "missing/1"), link(id, "missing/2"));

@@ -5,7 +5,7 @@ use weir_cluster::Node;
 use weir_cluster::meta::{Command, TokenInfo};
 use weir_protocol::Consistency;
 use weir_protocol::service::WriteOptions;
-use weir_subscription::{Acknowledgement, Claimed, Code, Config, Owner, Refusal, parse_streams};
+use weir_subscription::{Acknowledgement, Claimed, Code, Config, Owner, SubscriptionFailure, parse_streams};
 use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, create_json, pull, write};
@@ -47,7 +47,7 @@ async fn create(node: &Node, token: Option<&str>) {
         .unwrap();
 }
 
-async fn claim(node: &Node) -> Result<(), Refusal> {
+async fn claim(node: &Node) -> Result<(), SubscriptionFailure> {
     node.subscriptions()
         .claim(Client::node(), None, None, "s", "w".to_owned())
         .await
@@ -58,7 +58,13 @@ async fn until_suspended(nodes: &[Node], reason: Option<&str>) {
     eventually_async(&format!("all nodes say that it is suspended: {reason:?}"), || async {
         let mut all_say_so = true;
         for node in nodes {
-            let suspended = node.subscriptions().get(Client::node(), "s").await.unwrap().suspended;
+            let suspended = node
+                .subscriptions()
+                .get(Client::node(), "s")
+                .await
+                .unwrap()
+                .value
+                .suspended;
             all_say_so &= suspended.as_deref() == reason;
         }
         all_say_so
@@ -90,7 +96,7 @@ async fn subscription_is_suspended_without_owner_permission() {
     })
     .await;
     for node in &nodes {
-        assert_eq!(claim(node).await.unwrap_err().code, Code::Forbidden);
+        assert_eq!(claim(node).await.unwrap_err().code(), Code::Forbidden);
     }
     let events = async || read_all(&nodes[0], "wakes", Consistency::Linearizable).await;
     assert_eq!(events().await, "");
@@ -99,7 +105,7 @@ async fn subscription_is_suspended_without_owner_permission() {
     create_token(&nodes[0], &["subscribe+read:/"]).await;
     let reduced = "the token 'web' that created it does not allow it any more";
     until_suspended(&nodes, Some(reduced)).await;
-    assert_eq!(claim(&nodes[0]).await.unwrap_err().code, Code::Forbidden);
+    assert_eq!(claim(&nodes[0]).await.unwrap_err().code(), Code::Forbidden);
     revoke_token(&nodes[0]).await;
     create_token(&nodes[0], &["all:/"]).await;
     until_suspended(&nodes, None).await;
@@ -157,7 +163,7 @@ async fn unreadable_added_stream_suspends_subscription() {
     let reason = "the token 'web' that created it does not allow it any more";
     until_suspended(std::slice::from_ref(&node), Some(reason)).await;
     write(&node, "in/a").await;
-    assert_eq!(claim(&node).await.unwrap_err().code, Code::Forbidden);
+    assert_eq!(claim(&node).await.unwrap_err().code(), Code::Forbidden);
     node.subscriptions()
         .unlink(Client::node(), "s", &name("other"))
         .await
@@ -178,7 +184,7 @@ async fn report(node: &Node, claimed: &Claimed, done: bool) -> Result<bool, Code
         .subscriptions()
         .acknowledge(Client::node(), &subscription.id, &claimed.token, said, false)
         .await;
-    reported.map_err(|refusal| refusal.code)
+    reported.map_err(|refusal| refusal.code())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,6 +9,7 @@ use weir_cluster::Node;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     AppendFailure, Consistency, ListFilter, ListRequest, Offset, Read, ReadFailure, ReadFrom, StreamFault, TailEvent,
+    WriteError,
 };
 use weir_storage::retention::{PolicyState, Totals};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
@@ -86,7 +87,7 @@ async fn offset_is_valid_on_all_nodes_at_any_consistency() {
             .streams()
             .read(Client::node(), &name("o"), eventual(Offset::new(301).unwrap()))
             .await;
-        assert_eq!(beyond, Err(ReadFailure::OffsetBeyondTail));
+        assert_eq!(beyond.err(), Some(ReadFailure::OffsetBeyondTail));
     }
 }
 
@@ -99,7 +100,7 @@ async fn offset_is_valid_on_replica_without_its_stream() {
             .streams()
             .create(Client::node(), &stream, create_text(), WriteOptions::default())
             .await;
-        let tail = created.unwrap().next_offset;
+        let tail = created.unwrap().result.next_offset;
         for node in &nodes {
             let result = node.streams().read(Client::node(), &stream, eventual(tail)).await;
             assert_eq!(result.map(|result| result.next_offset), Ok(tail), "round {round}");
@@ -110,7 +111,7 @@ async fn offset_is_valid_on_replica_without_its_stream() {
             .streams()
             .read(Client::node(), &name("missing"), eventual(Offset::ZERO))
             .await;
-        assert_eq!(missing, Err(ReadFailure::NotFound));
+        assert_eq!(missing.err(), Some(ReadFailure::NotFound));
     }
 }
 
@@ -249,7 +250,12 @@ async fn child_quota_counts_group_without_leader() {
         )
         .await;
     assert!(
-        matches!(refused, Err(AppendFailure::Fault(StreamFault::QuotaExceeded { .. }))),
+        matches!(
+            refused,
+            Err(WriteError::Failed(AppendFailure::Fault(
+                StreamFault::QuotaExceeded { .. }
+            )))
+        ),
         "{refused:?}"
     );
 }

@@ -165,7 +165,7 @@ async fn full_follower_is_no_part_of_a_majority() {
             streams.append(Client::node(), &stream, append_text("x"), WriteOptions::default()),
         )
         .await;
-        response == Ok(Err(AppendFailure::Fault(StreamFault::StorageFull)))
+        response == Ok(Err(AppendFailure::Fault(StreamFault::StorageFull).into()))
     })
     .await;
 }

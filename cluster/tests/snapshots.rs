@@ -83,7 +83,7 @@ async fn long_absent_node_catches_up_by_one_copy() {
         )
         .await
         .unwrap();
-    assert!(repeated.producer.unwrap().duplicate);
+    assert!(repeated.result.producer.unwrap().duplicate);
     assert_eq!(read_all(&node, "s", Consistency::Linearizable).await, expected);
     assert_eq!(alarms.copies(), 1);
 }

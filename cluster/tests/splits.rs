@@ -42,6 +42,7 @@ async fn head(node: &Node, stream: &str) -> Result<StreamMetadata, HeadFailure> 
     node.streams()
         .head(Client::node(), &name(stream), Consistency::Linearizable)
         .await
+        .map(|stream| stream.value)
 }
 
 async fn listed(node: &Node, prefix: &str) -> Vec<String> {
@@ -100,7 +101,7 @@ async fn split_under_load(nodes: &[Node], groups: usize) {
                     WriteOptions::default(),
                 )
                 .await;
-            assert!(!appended.unwrap().producer.unwrap().duplicate);
+            assert!(!appended.unwrap().result.producer.unwrap().duplicate);
             text.push_str(&message);
             assert_eq!(read_all(node, stream, Consistency::Linearizable).await, text);
             // A reader hears of every append, or is told to look again.
@@ -146,7 +147,7 @@ async fn split_under_load(nodes: &[Node], groups: usize) {
                 WriteOptions::default(),
             )
             .await;
-        assert!(repeated.unwrap().producer.unwrap().duplicate);
+        assert!(repeated.unwrap().result.producer.unwrap().duplicate);
         node(number)
             .streams()
             .delete(Client::node(), &name(stream), Precondition::default())

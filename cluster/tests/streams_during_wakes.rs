@@ -117,7 +117,7 @@ async fn released_wake_for_deleted_stream_is_not_repeated() {
         .claim(Client::node(), None, None, "s", "w".to_owned())
         .await
         .unwrap_err();
-    assert_eq!(refused.code, Code::NoPendingWork);
+    assert_eq!(refused.code(), Code::NoPendingWork);
     node.close().await.unwrap();
 }
 
@@ -128,7 +128,7 @@ async fn unclaimed_wake_for_deleted_stream_ends() {
     let subscriptions = node.subscriptions();
     write(&node, "in/a").await;
     eventually_async("the wake is announced", || async {
-        let wake = subscriptions.get(Client::node(), "s").await.unwrap().wake;
+        let wake = subscriptions.get(Client::node(), "s").await.unwrap().value.wake;
         wake.is_some_and(|wake| wake.deliveries > 0)
     })
     .await;
@@ -152,7 +152,7 @@ async fn claim_reports_appends_since_wake_began() {
         write(&node, stream).await;
     }
     eventually_async("both have woken it", || async {
-        let links = subscriptions.get(Client::node(), "s").await.unwrap().links;
+        let links = subscriptions.get(Client::node(), "s").await.unwrap().value.links;
         links.len() == 2 && links.values().all(|link| !link.watched)
     })
     .await;

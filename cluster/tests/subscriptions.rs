@@ -12,12 +12,13 @@ use weir_cluster::{Node, StorageKind};
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{Consistency, ContentType, Create, Offset, Payload, Precondition};
 use weir_subscription::{
-    Acknowledgement, Action, Claimed, Code, Config, Linked, ListOptions, Refusal, Subscription, Transport, Webhook,
+    Acknowledgement, Action, Claimed, Code, Config, Linked, ListOptions, Refusal, Subscription, SubscriptionFailure,
+    Transport, Webhook,
 };
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{
-    Place, append, create_text, name, read_all, replicas_are_equal, scattered, scattered_with, three, until_led,
+    Place, append, create_text, name, read_all, replicas_are_equal, scattered_with, three, until_led,
 };
 
 pub(crate) const BASE_URL: &str = "http://weir.example/v1/stream";
@@ -51,7 +52,7 @@ pub(crate) async fn write(node: &Node, stream: &str) {
 }
 
 /// Acks all that the subscription knows of, and ends the wake.
-pub(crate) async fn finish(node: &Node, claimed: &Claimed) -> Result<bool, Refusal> {
+pub(crate) async fn finish(node: &Node, claimed: &Claimed) -> Result<bool, SubscriptionFailure> {
     let Subscription {
         links,
         wake,
@@ -101,10 +102,10 @@ async fn wake_survives_loss_of_any_node() {
             .claim(Client::node(), None, None, "s", "late".to_owned())
             .await
             .unwrap_err();
-        assert_eq!(refused.code, Code::AlreadyClaimed);
+        assert_eq!(refused.code(), Code::AlreadyClaimed);
         assert_eq!(finish(&nodes[(round + 2) % 3], &claimed).await, Ok(false));
         assert_eq!(
-            finish(&nodes[round % 3], &claimed).await.unwrap_err().code,
+            finish(&nodes[round % 3], &claimed).await.unwrap_err().code(),
             Code::Fenced
         );
     }
@@ -157,7 +158,7 @@ async fn claim_overtaken_by_lease_end_sees_every_append() {
     finished.unwrap();
     match second {
         Ok(second) => assert!(second.subscription.links["in/2"].is_pending()),
-        Err(refusal) => assert_eq!(refusal.code, Code::AlreadyClaimed),
+        Err(refusal) => assert_eq!(refusal.code(), Code::AlreadyClaimed),
     }
 }
 
@@ -298,6 +299,7 @@ async fn public_url_replaces_base_url_of_creator() {
         .list(Client::node(), "", None, 1, &ListOptions::default())
         .await
         .unwrap()
+        .value
         .subscriptions;
     assert_eq!([&again.subscription.base_url, &listed[0].base_url], [public; 2]);
     write(&node, "in/a").await;
@@ -386,7 +388,7 @@ async fn stream_deleted_during_wake_causes_no_new_wake() {
         .claim(Client::node(), None, None, "s", "w".to_owned())
         .await
         .unwrap_err();
-    assert_eq!(refused.code, Code::NoPendingWork);
+    assert_eq!(refused.code(), Code::NoPendingWork);
     node.close().await.unwrap();
 }
 
@@ -411,7 +413,7 @@ async fn deleted_subscription_leaves_no_state() {
         .unwrap();
     let until_watched = async |gone: usize| {
         eventually_async("all streams are watched as they are", || async {
-            let links = subscriptions.get(Client::node(), "s").await.unwrap().links;
+            let links = subscriptions.get(Client::node(), "s").await.unwrap().value.links;
             let are_gone = links.values().filter(|link| link.seen.gone).count();
             are_gone == gone && links.values().all(|link| link.watched)
         })
@@ -505,6 +507,7 @@ async fn subscription_misses_no_append_after_create_returns() {
         .get(Client::node(), "racer")
         .await
         .unwrap()
+        .value
         .links;
     let pending = links.values().filter(|link| link.is_pending()).count();
     assert!(

@@ -84,8 +84,10 @@ async fn requested_scrub_shows_progress() {
 #[tokio::test]
 async fn periodic_scrub_shows_progress() {
     let (_place, node) = filled_node().await;
-    let mut options = RepairOptions::default();
-    options.scrub_interval = Duration::from_millis(100);
+    let options = RepairOptions {
+        scrub_interval: Duration::from_millis(100),
+        ..RepairOptions::default()
+    };
     node.configure_repairs(options);
     assert_covers_both_stores(&partly_done(&node, "scrub", "verifying").await);
 }

@@ -10,7 +10,6 @@ use weir_protocol::Consistency;
 use super::plan::upload::{LastScan, SCANS_PER_AGE, is_scan_due, next_age};
 use super::{Cluster, GroupTier, Tier, TierError, monitor, owner};
 use crate::background::{Backoff, Duty, Supervisor};
-use crate::group::Group;
 use crate::lease::{Leases, Waiter, Work};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::replicas::{ReplicaManager, Router};

@@ -103,7 +103,6 @@ const CONCURRENT_OBJECTS: usize = 2;
 
 /// Where and when a node moves old payload.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct TierOptions {
     /// The same on all nodes.
     pub bucket: Arc<dyn Bucket>,
@@ -112,7 +111,6 @@ pub struct TierOptions {
     /// How long an object stays after it lost its last extent, for reads in flight and replicas that lag.
     pub grace: Duration,
     /// For tests without a copy of the cluster: replaces the time that a process waits for one to object before it deletes.
-    #[doc(hidden)]
     pub wait_for_copies: Option<Duration>,
 }
 

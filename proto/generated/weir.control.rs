@@ -20,7 +20,6 @@ pub mod meta_reply {
         Error(::prost::bytes::Bytes),
     }
 }
-/// Older programs send and expect an empty one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HelloRequest {
     #[prost(bool, tag = "1")]
@@ -64,7 +63,7 @@ pub struct HelloReply {
     /// Why the node should not lead groups now. Empty if it may.
     #[prost(string, tag = "12")]
     pub trouble: ::prost::alloc::string::String,
-    /// The node's number in the cluster. 0 if it belongs to none, and from older programs.
+    /// The node's number in the cluster. 0 if it belongs to none.
     #[prost(uint64, tag = "13")]
     pub node: u64,
     /// A random id of the process, and its uptime. Two processes with the same uuid are a node and a copy of its disk.
@@ -80,7 +79,7 @@ pub struct HelloReply {
     /// Whether the node's replicas have not caught up since it was started.
     #[prost(bool, tag = "18")]
     pub starting: bool,
-    /// The time of day that the node has agreed on with others, in milliseconds. 0 if it has not, and from older programs.
+    /// The time of day that the node has agreed on with others, in milliseconds. 0 if it has not.
     #[prost(uint64, tag = "19")]
     pub agreed_wall: u64,
     /// The node's replicas that are not healthy. Only members of the cluster are told.
@@ -115,7 +114,6 @@ pub struct HelloReply {
     /// Only members of the cluster are told.
     #[prost(message, optional, tag = "30")]
     pub health: ::core::option::Option<HealthReport>,
-    /// Absent from older programs.
     #[prost(message, optional, tag = "31")]
     pub tenure: ::core::option::Option<Tenure>,
     /// The node's long work. Only members of the cluster are told, and only with the settings.
@@ -220,7 +218,7 @@ pub struct HealthReport {
     /// Whether its disk is so full that it refuses its leaders' writes.
     #[prost(bool, tag = "8")]
     pub refuses_entries: bool,
-    /// How well it can serve clients, from 0 (not at all) to 3 (with all its replicas). Absent from older programs.
+    /// How well it can serve clients, from 0 (not at all) to 3 (with all its replicas).
     #[prost(uint32, optional, tag = "9")]
     pub service: ::core::option::Option<u32>,
     /// How long ago its disk was at its limit of operations, if that was lately.
@@ -595,7 +593,7 @@ pub mod replica_problem {
 /// A request of a node that copies a replica's store, or parts of it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyRequest {
-    /// Comes with an estimate. Older programs ignore it.
+    /// Comes with an estimate.
     #[prost(message, optional, tag = "4")]
     pub hold: ::core::option::Option<CopyHold>,
     #[prost(oneof = "copy_request::Request", tags = "1, 2, 3, 5")]
@@ -662,10 +660,10 @@ pub struct CopyReply {
     /// The size of a whole copy.
     #[prost(uint64, tag = "4")]
     pub estimated_bytes: u64,
-    /// A random id of the view that a chunk comes from. 0 from older programs.
+    /// A random id of the view that a chunk comes from.
     #[prost(fixed64, tag = "5")]
     pub view: u64,
-    /// The response to a hold. Absent from older programs.
+    /// The response to a hold.
     #[prost(message, optional, tag = "6")]
     pub log: ::core::option::Option<HeldLog>,
 }

@@ -20,7 +20,7 @@ pub struct Batch {
     #[prost(uint64, optional, tag = "6")]
     pub settled: ::core::option::Option<u64>,
 }
-/// Precedes a forwarded Batch with sampled requests. Older nodes skip it as an unknown field of the batch. It is never stored.
+/// Precedes a forwarded Batch with sampled requests. It is never stored.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TraceParents {
     #[prost(message, repeated, tag = "15")]
@@ -703,10 +703,10 @@ pub struct SubscriptionRequest {
     /// A list. The fields are those of a list of streams.
     #[prost(message, optional, tag = "4")]
     pub list: ::core::option::Option<ListRequest>,
-    /// Leaves out the links on which nothing is to be done. Older programs send all.
+    /// Leaves out the links on which nothing is to be done.
     #[prost(bool, tag = "5")]
     pub without_quiet_links: bool,
-    /// Of the quiet links, only these are needed. Older programs send all.
+    /// Of the quiet links, only these are needed.
     #[prost(string, repeated, tag = "6")]
     pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Lists only subscriptions that are linked to this stream. From cluster version 5 on.
@@ -720,13 +720,13 @@ pub struct SubscriptionRequest {
     pub count_below: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint64, tag = "14")]
     pub count_limit: u64,
-    /// The rest is from cluster version 7 on. Older programs go by the fields above, and send more.
+    /// The rest is from cluster version 7 on.
     #[prost(oneof = "subscription_request::Selection", tags = "8, 9, 10, 11")]
     pub selection: ::core::option::Option<subscription_request::Selection>,
 }
 /// Nested message and enum types in `SubscriptionRequest`.
 pub mod subscription_request {
-    /// The rest is from cluster version 7 on. Older programs go by the fields above, and send more.
+    /// The rest is from cluster version 7 on.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Selection {
         #[prost(bool, tag = "8")]
@@ -744,7 +744,7 @@ pub struct SubscriptionReply {
     /// A message of the crate weir-subscription, if there is one.
     #[prost(bytes = "bytes", optional, tag = "1")]
     pub found: ::core::option::Option<::prost::bytes::Bytes>,
-    /// The group's steady clock. 0 from older programs.
+    /// The group's steady clock.
     #[prost(uint64, tag = "2")]
     pub steady: u64,
     /// The rest is from cluster version 7 on: see `weir_storage::subscriptions::Selected`.
@@ -787,10 +787,8 @@ pub struct ListRequest {
     pub after: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint64, tag = "3")]
     pub limit: u64,
-    /// Older nodes list with the read barrier in any case.
     #[prost(bool, tag = "4")]
     pub eventual: bool,
-    /// Older nodes leave expired streams out.
     #[prost(bool, tag = "5")]
     pub with_expired: bool,
 }

@@ -5,7 +5,7 @@
 pub struct Frames {
     #[prost(message, repeated, tag = "1")]
     pub frames: ::prost::alloc::vec::Vec<Frame>,
-    /// Absent from older programs, and from a node that has not opened its journal.
+    /// Absent from a node that has not opened its journal.
     #[prost(message, optional, tag = "2")]
     pub sender: ::core::option::Option<Sender>,
     /// In place of the above, and only to a node that has sent the header `weir-pieces`.

@@ -38,7 +38,7 @@ pub struct LogId {
 /// The log position that a replica must have applied before it serves a read. Fields as in LogId.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndex {
-    /// The leader whose clock `steady` is. Absent from older programs.
+    /// The leader whose clock `steady` is.
     #[prost(message, optional, tag = "1")]
     pub leader: ::core::option::Option<LeaderId>,
     #[prost(uint64, tag = "2")]
@@ -47,8 +47,7 @@ pub struct ReadIndex {
     #[prost(uint64, tag = "3")]
     pub steady: u64,
 }
-/// The latest leader or candidate that a replica has accepted. Also the request for a ReadIndex, which older releases leave
-/// empty and ignore.
+/// The latest leader or candidate that a replica has accepted. Also the request for a ReadIndex.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CurrentVote {
     #[prost(uint64, tag = "1")]
@@ -197,7 +196,7 @@ pub struct SnapshotChunk {
     pub crc32c: u32,
     #[prost(bool, tag = "7")]
     pub last: bool,
-    /// The first and the last entry of the sender's latest terms. Absent from older programs.
+    /// The first and the last entry of the sender's latest terms.
     #[prost(message, repeated, tag = "8")]
     pub term_bounds: ::prost::alloc::vec::Vec<LogId>,
 }

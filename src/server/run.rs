@@ -370,12 +370,10 @@ impl<'a> Process<'a> {
     fn shared_settings(&self) -> impl Fn() -> SharedSettings + use<> {
         let values = self.config.compared_values();
         let logins = self.logins.clone();
-        move || {
-            let mut settings = SharedSettings::default();
-            settings.has_auth = logins.is_some();
-            settings.values.clone_from(&values);
-            settings.secrets = logins.as_deref().map(Logins::secret_hashes).unwrap_or_default();
-            settings
+        move || SharedSettings {
+            has_auth: logins.is_some(),
+            values: values.clone(),
+            secrets: logins.as_deref().map(Logins::secret_hashes).unwrap_or_default(),
         }
     }
 

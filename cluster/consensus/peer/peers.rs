@@ -213,13 +213,11 @@ impl Peers {
     }
 
     /// Where this node reaches another one.
-    #[doc(hidden)]
     pub fn address(&self, node: u64) -> Option<String> {
         self.addresses.get(node)
     }
 
     /// Whether a process at this address responds, but with a TLS error.
-    #[doc(hidden)]
     pub async fn fails_on_tls(&self, location: &str) -> bool {
         let Introduction { names, network, .. } = &self.introduction;
         let Ok(resolved) = names.resolve(network, location).await else {

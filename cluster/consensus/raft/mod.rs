@@ -82,7 +82,6 @@ mod settings;
 mod snapshot;
 mod snapshot_sender;
 mod state_machine;
-#[doc(hidden)]
 pub mod testing;
 #[cfg(test)]
 mod tests;

@@ -33,7 +33,7 @@ const BUSY_DELAY: Duration = Duration::from_micros(25);
 /// A round that is never shorter than this waits for disks and links. The client packages have the same threshold.
 const SLOW_ROUND: Duration = Duration::from_micros(1500);
 
-/// Replaces [`BUSY_DELAY`] then. It is more than one pause of the process can cause.
+/// Where rounds are that slow, a node counts as busy only from this scheduling delay on. One pause of the process causes less.
 const BUSY_DELAY_OF_SLOW_ROUNDS: Duration = Duration::from_micros(400);
 
 /// The longest that a slow group, or one without a quorum, delays the next round.

@@ -1,4 +1,4 @@
-//! Receives the snapshots that a leader sends: of the meta group, and of the other groups until they
+//! Receives the snapshots that a leader sends. Only the meta group has them, as the stores of the others
 //! [are pulled](super::copy_notice).
 //!
 //! Each chunk has its offset. The receiver takes the chunk that continues what it has, and responds with the number of
@@ -40,11 +40,6 @@ pub(super) enum Received {
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl SnapshotReceiver {
-    /// Deletes a partly received snapshot. Blocks.
-    pub(super) fn abort(&mut self) {
-        self.partial = None;
-    }
-
     /// Whether a leader of this term may start a snapshot.
     fn is_free_for(&self, term: u64) -> bool {
         self.partial

@@ -117,11 +117,11 @@ async fn restore_rewatches_streams_copied_during_wake() {
     };
     let subscriptions = world.node.subscriptions();
     subscriptions
-        .create(&id, config, "http://weir.example/v1/stream")
+        .create(Client::node(), None, &id, config, "http://weir.example/v1/stream")
         .await
         .unwrap();
     let all_watched = async || loop {
-        let subscription = subscriptions.get(&id).await.unwrap();
+        let subscription = subscriptions.get(Client::node(), &id).await.unwrap();
         if subscription.links.values().all(|link| link.watched) {
             return;
         }
@@ -133,7 +133,10 @@ async fn restore_rewatches_streams_copied_during_wake() {
         world.append(stream, &["x"]).await;
     }
     let work = async |acked: &StreamName, position: u64| {
-        let claimed = subscriptions.claim(&id, "w".to_owned()).await.unwrap();
+        let claimed = subscriptions
+            .claim(Client::node(), None, None, &id, "w".to_owned())
+            .await
+            .unwrap();
         let said = Acknowledgement {
             wake_id: claimed.subscription.wake.clone().unwrap().id,
             generation: claimed.subscription.generation,
@@ -141,7 +144,7 @@ async fn restore_rewatches_streams_copied_during_wake() {
             done: true,
         };
         subscriptions
-            .acknowledge(&id, &claimed.token, said, false)
+            .acknowledge(Client::node(), &id, &claimed.token, said, false)
             .await
             .unwrap();
     };
@@ -160,7 +163,7 @@ async fn restore_rewatches_streams_copied_during_wake() {
             }
             world.append(&late, &["y"]).await;
             let is_announced = |subscription: Subscription| subscription.wake.is_some_and(|wake| wake.announced > 0);
-            while !is_announced(subscriptions.get(&id).await.unwrap()) {
+            while !is_announced(subscriptions.get(Client::node(), &id).await.unwrap().value) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
@@ -178,7 +181,7 @@ async fn restore_rewatches_streams_copied_during_wake() {
     let subscriptions = new.node.subscriptions();
     for stream in streams {
         new.append(stream, &["news"]).await;
-        while !subscriptions.get(&id).await.unwrap().links[stream.as_str()].is_pending() {
+        while !subscriptions.get(Client::node(), &id).await.unwrap().links[stream.as_str()].is_pending() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }

@@ -2,7 +2,7 @@
 
 use weir_protocol::{DeleteFailure, Run};
 use weir_storage::command::{self, Batch, Operation};
-use weir_storage::contract::Storage as _;
+use weir_storage::contract::{Queries as _, Storage as _};
 use weir_storage::{MemoryStorage, Moment};
 
 use super::*;
@@ -26,7 +26,8 @@ fn execute<O: Operation>(one: &MemoryStorage, operation: O, now: Moment) -> O::O
 fn random_offset(random: &mut fastrand::Rng, one: &MemoryStorage, source: &StreamName, now: Moment) -> u64 {
     let read = one
         .read(source, ReadFrom::Start, 1 << 20, now)
-        .map(|read| response(read.result));
+        .map(|read| response(read.value))
+        .map_err(ReadFailure::from);
     let (_, lengths, ..) = read.unwrap_or_default();
     match random.u8(..4) {
         0 => random.u64(..40),
@@ -75,7 +76,7 @@ async fn run(seed: u64) {
     for step in 0..STEPS {
         let now = Moment::from(world.clock.now());
         let name = &names[random.usize(..names.len())];
-        let is_free = one.head(name, now) == Err(HeadFailure::NotFound);
+        let is_free = one.describe(name, now) == Err(HeadFailure::NotFound);
         let is_json = names.iter().position(|other| other == name).unwrap() % 2 == 0;
         let context = format!("seed {seed}, step {step}, {name}");
         match random.u8(..10) {
@@ -103,7 +104,7 @@ async fn run(seed: u64) {
                 assert_eq!(world.try_append(name, append).await, expected, "{context}");
             }
             5..=6 => {
-                let expected = one.delete(name, now);
+                let expected = plain(execute(&one, command::Delete::new(name.clone()), now));
                 assert_eq!(world.try_delete(name).await, expected, "{context}");
                 assert!(!matches!(expected, Err(DeleteFailure::Fault(_))));
                 world.settle_all().await;
@@ -115,7 +116,10 @@ async fn run(seed: u64) {
                     _ => ReadFrom::At(Offset::new(random_offset(&mut random, &one, name, now)).unwrap()),
                 };
                 let max_bytes = random.u64(0..60);
-                let expected = one.read(name, from, max_bytes, now).map(|read| response(read.result));
+                let expected = one
+                    .read(name, from, max_bytes, now)
+                    .map(|read| response(read.value))
+                    .map_err(ReadFailure::from);
                 let read = world.read(name, from, max_bytes).await.map(response);
                 assert_eq!(read, expected, "{context}: {from:?}, {max_bytes}");
                 bytes_read += expected.map_or(0, |(bytes, ..)| bytes.len());
@@ -134,19 +138,24 @@ async fn run(seed: u64) {
         assert_eq!(
             read,
             one.read(name, ReadFrom::Start, 1 << 20, world.clock.now().into())
-                .map(|read| response(read.result)),
+                .map(|read| response(read.value))
+                .map_err(ReadFailure::from),
             "{name}"
         );
     }
     for name in &names {
-        let expected = one.delete(name, world.clock.now().into());
+        let expected = plain(execute(
+            &one,
+            command::Delete::new(name.clone()),
+            world.clock.now().into(),
+        ));
         assert_eq!(world.try_delete(name).await, expected, "{name}");
         world.settle_all().await;
     }
     world.assert_no_leak().await;
     for name in &names {
         assert_eq!(
-            one.head(name, world.clock.now().into()),
+            one.describe(name, world.clock.now().into()),
             Err(HeadFailure::NotFound),
             "{name}"
         );

@@ -20,7 +20,7 @@ use weir_protocol::{
 };
 use weir_storage::{Reference, ResolvedOrigin, Retained};
 
-use crate::node::{Node, NodeOptions, Platform};
+use crate::node::{Node, NodeOptions};
 use crate::replicas::StorageKind;
 use crate::streams::ClusterStreams;
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tempfile::TempDir;
 use weir_protocol::{ContentType, Create, Lifetime, Payload, StreamName, Timestamp};
 use weir_storage::command::{self, Batch};
-use weir_storage::contract::Storage;
+use weir_storage::contract::{Queries as _, Storage};
 use weir_storage::features::tier::{self, Block, Command, ObjectId, Pack, Publish, Update};
 use weir_storage::{Moment, RedbOptions, RedbStorage, RulesVersion};
 
@@ -169,8 +169,11 @@ impl World {
         self.apply(update);
         let mut pack = Pack::with_index(id, 0);
         let replica = self.store.replica().unwrap();
-        for mut stream in replica.scan_tier(None, Duration::ZERO, self.now()).unwrap().candidates {
-            replica.pack(&mut pack, &mut stream).unwrap();
+        for mut stream in tier::scan_tier(replica, None, Duration::ZERO, self.now())
+            .unwrap()
+            .candidates
+        {
+            replica.scan(|view| tier::pack(view, &mut pack, &mut stream)).unwrap();
         }
         for source in self.live().into_iter().take(self.random.usize(..3)) {
             for extent in tier::extents_in(&self.store, source).unwrap() {

@@ -451,11 +451,11 @@ impl Config {
     }
 
     pub(crate) fn repairs(&self) -> weir_cluster::RepairOptions {
-        let mut options = weir_cluster::RepairOptions::default();
-        options.scrub_interval = self.scrub_interval;
-        options.replace_after = self.replace_after;
-        options.erase_within = self.erase_within;
-        options
+        weir_cluster::RepairOptions {
+            scrub_interval: self.scrub_interval,
+            replace_after: self.replace_after,
+            erase_within: self.erase_within,
+        }
     }
 
     /// The stream roots. Parsing cannot fail, as they were validated with the configuration.
@@ -464,14 +464,15 @@ impl Config {
     }
 
     pub(crate) fn splits(&self) -> weir_cluster::SplitOptions {
-        let mut options = weir_cluster::SplitOptions::default();
-        options.chooses_groups = self.groups == 0;
-        options.automatic = match self.auto_split {
-            AutoSplit::Auto if self.groups == 0 => None,
-            AutoSplit::Auto | AutoSplit::No => Some(false),
-            AutoSplit::Yes => Some(true),
-        };
-        options
+        weir_cluster::SplitOptions {
+            chooses_groups: self.groups == 0,
+            automatic: match self.auto_split {
+                AutoSplit::Auto if self.groups == 0 => None,
+                AutoSplit::Auto | AutoSplit::No => Some(false),
+                AutoSplit::Yes => Some(true),
+            },
+            ..weir_cluster::SplitOptions::default()
+        }
     }
 
     /// Warns if `groups` asks for another number than the cluster began with.
