@@ -38,9 +38,6 @@ def _run(folder: Path, *command: str | Path) -> str:
 
 def install(commit: str, home: Path) -> dict[str, list[str | Path]]:
     """Builds a commit's packages, and installs them with the dependencies of its tests. Returns each application's command."""
-    if not _run(CHECKOUT, "git", "ls-tree", commit, "src/client/python/weir_client/ai"):
-        print(f"{commit} does not have both client packages with replies, so no applications run")
-        return {}
     home.mkdir()
     archive = home / "sources.tar"
     _run(CHECKOUT, "git", "archive", "--output", archive, commit, "LICENSE", "src/client", "tests/client_packages")

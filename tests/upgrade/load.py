@@ -140,9 +140,8 @@ class Stream:
 class Load:
     """Everybody who uses the cluster while its nodes are replaced."""
 
-    def __init__(self, addresses: Sequence[str], seed: int, has_trims: bool) -> None:
+    def __init__(self, addresses: Sequence[str], seed: int) -> None:
         self.tally = Tally()
-        self.has_trims = has_trims
         self.addresses = addresses
         self.random = random.Random(seed)
         self.streams = [Stream(f"load/{number}") for number in range(STREAMS)]
@@ -171,8 +170,7 @@ class Load:
             for live in ("long-poll", "sse"):
                 self._begin(self._follow(stream, live))
         self._begin(self._live())
-        if self.has_trims:
-            self._begin(self._trim())
+        self._begin(self._trim())
 
     def _client(self) -> Client:
         return Client(self.addresses, self.tally, self.random.getrandbits(64))
@@ -288,9 +286,8 @@ class Load:
         for thread in self._threads:
             thread.join(REQUEST_TIMEOUT_S + PATIENCE_S)
         self.check()
-        if self.has_trims:
-            for address in self.addresses:
-                self._check_trimmed(Client([address], self.tally, 0))
+        for address in self.addresses:
+            self._check_trimmed(Client([address], self.tally, 0))
         total = 0
         for stream in self.streams:
             for address in self.addresses:

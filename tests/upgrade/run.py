@@ -28,7 +28,7 @@ from weir_kit.bucket import Bucket, serving
 import tier
 from applications import Application, running_applications
 from load import Load, during
-from nodes import compare_replicas, has_upgrade, upgrade
+from nodes import compare_replicas, upgrade
 
 ROOT = Path(__file__).parents[2]
 NODES = 3
@@ -96,11 +96,10 @@ def roll(nodes: Sequence[Node], load: Load, program: Path, name: str, serve: Cal
         during(step, load, f"{name}, node {number} {how} and replaced")
 
 
-def wait_for_upload(bucket: Bucket | None) -> None:
+def wait_for_upload(bucket: Bucket) -> None:
     """Waits for a new object, as a rehearsal proves nothing about a tier that has stopped."""
-    if bucket:
-        before = bucket.sizes().keys()
-        wait_until(lambda: any(tier.is_object(key) for key in bucket.sizes().keys() - before), "a new object")
+    before = bucket.sizes().keys()
+    wait_until(lambda: any(tier.is_object(key) for key in bucket.sizes().keys() - before), "a new object")
 
 
 def finish(nodes: Sequence[Node], load: Load, when: str) -> None:
@@ -141,30 +140,23 @@ def split_while_mixed(nodes: Sequence[Node], load: Load, old: Path, new: Path, g
 
 def rehearse(commit: str, old: Path, new: Path, groups: int, pause_s: float, seed: int) -> None:
     """All of it."""
-    # Trims and the cold tier came with the same release.
-    has_tier = run(old, ["cluster", "tier", "--help"]).returncode == 0
     with tempfile.TemporaryDirectory(prefix="weir-upgrade-") as directory, ExitStack() as stack:
         nodes = cluster_of(old, Path(directory), free_addresses(NODES), ["--groups", groups, *FLAGS])
-        bucket = stack.enter_context(serving(Path(directory, "bucket"))) if has_tier else None
-        if bucket:
-            tier.connect(nodes, bucket, tier.AT_ONCE)
+        bucket = stack.enter_context(serving(Path(directory, "bucket")))
+        tier.connect(nodes, bucket, tier.AT_ONCE)
         with running(nodes):
             settle(nodes)
             applications = stack.enter_context(running_applications(commit, Path(directory, "applications"), nodes))
             clients = [node.client for node in nodes]
-            load = Load(clients, seed, has_trims=has_tier)
+            load = Load(clients, seed)
             serve = partial(keep_serving, load, applications, pause_s)
             during(serve, load, "before")
             wait_for_upload(bucket)
-            if run(old, ["cluster", "split", "--help"]).returncode == 0:
-                split_while_mixed(nodes, load, old, new, groups)
+            split_while_mixed(nodes, load, old, new, groups)
             for program, name in ((new, "forth"), (old, "back"), (new, "forth again")):
                 roll(nodes, load, program, name, serve)
                 wait_for_upload(bucket)
             finish(nodes, load, "after the nodes were replaced")
-            if not has_upgrade(new):
-                print("the new program has no `weir cluster upgrade`: nothing more to do")
-                return
             load.go_on()
             during(lambda: upgrade(nodes[0]), load, "the cluster version is raised")
             during(serve, load, "after that")
@@ -172,9 +164,8 @@ def rehearse(commit: str, old: Path, new: Path, groups: int, pause_s: float, see
             for application in applications:
                 application.finish(nodes)
             finish(nodes, load, "after the upgrade")
-            if bucket:
-                tier.recall(nodes[0])
-                finish(nodes, load, "after the cold tier was recalled")
+            tier.recall(nodes[0])
+            finish(nodes, load, "after the cold tier was recalled")
 
 
 def programs(options: argparse.Namespace) -> Sequence[Path]:
