@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import shutil
 import socket
 import subprocess
 import tarfile
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
-from weir_kit import Addresses, Node, claimed
+from weir_kit import Addresses, Failure, Node, claimed
 from weir_kit.bucket import Bucket, serving
 
 import tokens
@@ -176,6 +177,19 @@ RECORDINGS = {
     "10/points": Recording("redb", 1, False, 10, VERSION_10_WEBHOOKS[2], is_backup=True),
     "10/cluster": Recording("redb", NODES, True, 10, VERSION_10_PORTS[0]),
 }
+
+
+@contextmanager
+def scratch() -> Iterator[Path]:
+    """A temporary folder for a recording. The logs in it outlast a failure."""
+    with tempfile.TemporaryDirectory(prefix="weir-") as home:
+        try:
+            yield Path(home)
+        except (Failure, OSError) as failure:
+            kept = tempfile.mkdtemp(prefix="weir-logs-")
+            for log in Path(home).glob("*.log"):
+                shutil.copy(log, kept)
+            raise Failure(f"{failure}\nthe logs are in {kept}") from failure
 
 
 def held(port: int | None) -> AbstractContextManager[socket.socket | None]:

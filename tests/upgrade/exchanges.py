@@ -147,17 +147,18 @@ def compare(nodes: Sequence[Node], exchanges: Iterable[Recorded]) -> list[str]:
             asked = [
                 (node, exchange)
                 for turn, exchange in group
-                for node in (nodes if _is_read(exchange) else [nodes[turn % len(nodes)]])
+                for node in (nodes if is_read(exchange) else [nodes[turn % len(nodes)]])
             ]
             differences += (pool.map if is_free else map)(partial(_difference, connections), asked)
     return [difference for difference in differences if difference is not None]
 
 
 def _is_free(exchange: Recorded) -> bool:
-    return _is_read(exchange) and "by_itself" not in exchange
+    return is_read(exchange) and "by_itself" not in exchange
 
 
-def _is_read(exchange: Recorded) -> bool:
+def is_read(exchange: Recorded) -> bool:
+    """Whether a recorded request changes nothing."""
     return str(exchange["ask"]).startswith(("GET ", "HEAD "))
 
 
@@ -176,7 +177,7 @@ def _difference(connections: Connections, asked: tuple[Node, Recorded]) -> str |
 def _ask(connections: Connections, address: str, request: Request, exchange: Recorded) -> Recorded:
     """The answer, or the last one where it may take a while to be the right one."""
     # A node may close the connection of a write that it refuses without reading the body.
-    send_request = connections.send if _is_read(exchange) else send
+    send_request = connections.send if is_read(exchange) else send
     for _ in attempts(PATIENCE_S):
         found = describe(send_request(address, request), request)
         before_restore = exchange.get("before_restore", {})
@@ -193,7 +194,7 @@ def _ask(connections: Connections, address: str, request: Request, exchange: Rec
 
 def _was_not_served(found: Recorded, exchange: Recorded) -> bool:
     """Whether the node asks for a retry, as it does when a busy machine has paused its peers. That says nothing of the data."""
-    return found["status"] == 503 and (_is_read(exchange) or found.get("problem") == "urn:weir:problem:unavailable")
+    return found["status"] == 503 and (is_read(exchange) or found.get("problem") == "urn:weir:problem:unavailable")
 
 
 def is_same(found: Recorded, wanted: Recorded) -> bool:

@@ -109,9 +109,7 @@ def printed(node: Node) -> Iterator[commands.Item]:
 
 def make(weir: Path, home: Path) -> None:
     """Writes the file: each thing on a line, its parts behind it, indented."""
-    text = [
-        "# See interface.py. What is gone from here breaks somebody's program, and must be named in the changelog."
-    ]
+    text = ["# See interface.py. What is gone from here breaks somebody's program, and must be named in the changelog."]
     for name, source, items in sections(weir, home):
         text += ["", f"[{name}]", f"# {source}"]
         text += render(grouped(items))

@@ -1,4 +1,4 @@
-//! Compatibility with released versions: their data opens completely, and whatever was written against them keeps working.
+//! Compatibility with released versions: their data opens completely, and their interface changes only as the changelog says.
 //!
 //! The Python programs beside this file do the work. README.md describes the recordings.
 
@@ -218,6 +218,35 @@ fn version_10_cluster_opens_intact_with_its_pulled_copies() {
 #[test]
 fn version_10_points_are_restored_intact() {
     check("recordings.py", &["10/points"]);
+}
+
+#[test]
+fn version_1_cluster_switches_without_a_dead_node() {
+    check("switch.py", &["cluster", "--case", "first-dead"]);
+}
+
+#[test]
+fn version_9_survivor_waits_for_a_recovery() {
+    check("switch.py", &["9/cluster", "--case", "lost-majority"]);
+}
+
+#[test]
+fn version_9_store_switches_on_a_full_disk() {
+    if may_mount() {
+        check("switch.py", &["9/redb-killed", "--case", "full-disk"]);
+    }
+}
+
+#[test]
+fn version_1_store_outlasts_kills_during_its_switch() {
+    for case in ["killed-after-meta", "killed-after-group"] {
+        check("switch.py", &["redb-killed", "--case", case]);
+    }
+}
+
+#[test]
+fn version_3_store_stays_unchanged_while_switches_are_off() {
+    check("switch.py", &["3/raised", "--case", "refused"]);
 }
 
 #[test]

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import argparse
 import json
+import socket
 import sys
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from itertools import chain
 from pathlib import Path
@@ -34,8 +35,8 @@ import version7
 import version8
 import version9
 import version10
-from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, servers, unpack, volume_of
-from exchanges import IDENTITY, LIST, Probe, Recorded, compare, covers, lasting, record
+from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, scratch, servers, unpack, volume_of
+from exchanges import IDENTITY, LIST, WAKES, Probe, Recorded, compare, covers, lasting, record
 from filling import Clients, fill_one, fill_three
 from nodes import compare_replicas, has_upgrade, scrub, split, upgrade
 
@@ -70,24 +71,46 @@ class Comparer:
     def __init__(self, name: str) -> None:
         self.name = name
         self.told: dict[str, list[Recorded]] = json.loads((DATA / f"{name}.json").read_text())
+        if RECORDINGS[name].version == 1:
+            # After the switch, a TTL counts only while the cluster runs, so the time of day of its end varies.
+            self.told = lasting(self.told, ())
+        if RECORDINGS[name].version in (3, 4):
+            # After the switch, the same wake has a token of another format. Tokens are opaque, and the old ones are tried too.
+            self.told["webhook"] = lasting(self.told["webhook"], ("callback_token",))
         if RECORDINGS[name].version == 5:
             tier.correct_torn_trim(self.told)
         if RECORDINGS[name].is_backup:
-            # A restore begins new wakes, with random ids.
-            self.told["webhook"] = lasting(self.told["webhook"], ("wake_id", "callback_token"))
-            # A restore changes all entity tags and incarnations.
-            for exchange in chain(self.told["stored"], self.told["writes"], self.told["stored still"]):
-                headers = exchange["answer"]["headers"]
-                exchange["before_restore"] = {name: headers.pop(name) for name in IDENTITY if name in headers}
-                # It also announces pending wakes again, at the time of the test.
-                listed = exchange["answer"]["json"]["streams"] if exchange["ask"].startswith(f"GET {LIST}") else []
-                for stream in listed:
-                    if stream["name"].startswith("wakes/"):
-                        stream.pop("updated_at", None)
-                        exchange["by_itself"] = True
+            self.expect_new_history()
 
-    def ask(self, part: str, nodes: Sequence[Node]) -> None:
-        differences = compare(nodes, self.told[part])
+    def expect_new_history(self) -> None:
+        """Allows for what a restore or a recovery changes."""
+        # It begins new wakes, with random ids.
+        self.told["webhook"] = lasting(self.told.get("webhook", []), ("wake_id", "callback_token"))
+        # It changes all entity tags and incarnations.
+        for exchange in chain(self.told["stored"], self.told["writes"], self.told["stored still"]):
+            headers = exchange["answer"]["headers"]
+            exchange["before_restore"] = {name: headers.pop(name) for name in IDENTITY if name in headers}
+            # It also announces pending wakes again, at the time of the test.
+            listed = exchange["answer"]["json"]["streams"] if exchange["ask"].startswith(f"GET {LIST}") else []
+            for stream in listed:
+                if stream["name"].startswith("wakes/"):
+                    stream.pop("updated_at", None)
+                    exchange["by_itself"] = True
+
+    def expect_recovery(self) -> None:
+        """The same for a recording that has had no restore, and so lacks the new wakes."""
+        self.expect_new_history()
+        announced = f"GET {WAKES}{subscriptions.HELD}?"
+        kept = [exchange for exchange in self.told["stored"] if not exchange["ask"].startswith(announced)]
+        self.told["stored"] = lasting(kept, ("generation", "holder"))
+        for exchange in self.told["stored"]:
+            listed = exchange["answer"]["json"]["streams"] if exchange["ask"].startswith(f"GET {LIST}") else []
+            for index, stream in enumerate(listed):
+                if stream["name"] == f"wakes/{subscriptions.HELD}":
+                    listed[index] = {"name": stream["name"]}
+
+    def ask(self, part: str, nodes: Sequence[Node], only: Callable[[Recorded], bool] | None = None) -> None:
+        differences = compare(nodes, filter(only, self.told[part]))
         if differences:
             raise Failure("\n".join([f"{self.name}, {part}: {len(differences)} answers differ", *differences[:20]]))
 
@@ -170,33 +193,38 @@ def restore(weir: Path, home: Path, bucket: Bucket | None) -> None:
         raise Failure(f"the backup was not restored: {done.stderr}")
 
 
-def upgrade_and_try_features(recording: Recording, node: Node) -> int:
-    """Raises the cluster version, and returns it. The features of the recording's next version must work only afterwards."""
-    # A restore makes a cluster of the newest version.
-    tries_limits = recording.version == 6 and not recording.is_backup and version7.has_limits(node)
-    tries_cordons = recording.version == 7 and not recording.is_backup and version8.has_cordons(node)
-    tries_start = recording.version == 8 and not recording.is_backup and version9.has_start_timeouts(node)
-    if tries_limits:
-        version7.check_refused(node)
-    if tries_cordons:
-        version8.check_refused(node)
-    if tries_start:
-        version9.check_refused(node)
-    version = upgrade(node)
-    if tries_limits:
+def try_features(recording: Recording, node: Node) -> None:
+    """Checks that the features of the recording's next version work on its data."""
+    if recording.is_backup:
+        return
+    if recording.version == 6 and version7.has_limits(node):
         version7.check_accepted(node)
-    if tries_cordons:
+    if recording.version == 7 and version8.has_cordons(node):
         version8.check_accepted(node)
-    if tries_start:
+    if recording.version == 8 and version9.has_start_timeouts(node):
         version9.check_accepted(node)
-    return version
+
+
+def read_and_write(
+    recording: Recording, examiner: Examiner, port: socket.socket | None, stack: ExitStack, nodes: Sequence[Node]
+) -> None:
+    """Asks for all that a recording holds, has it written on, and asks again. Webhooks are received until `stack` is closed."""
+    examiner.ask("stored", nodes)
+    if recording.has_writers and not recording.is_backup:
+        examiner.take("status", version7.status(nodes[0]))
+    if recording.has_logins and port:
+        take = stack.enter_context(subscriptions.receiving(port))
+        examiner.take("webhook", take())
+    if recording.has_imports:
+        version8.renew(nodes[0])
+    examiner.ask("writes", nodes)
+    examiner.ask("stored still", nodes)
 
 
 def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> None:
-    """Opens an unpacked recording twice, and asks for all that it holds, has it written on, and asks again: also after the
-    cluster version was raised and a group was split, and after the cold tier was repacked and recalled."""
-    with tempfile.TemporaryDirectory(prefix="weir-") as directory, ExitStack() as stack:
-        home = Path(directory)
+    """Opens an unpacked recording, reads it and writes on. Asks again after a restart, after a group was split, and after the
+    cold tier was repacked and recalled."""
+    with scratch() as home, ExitStack() as stack:
         stack.enter_context(volume_of(recording, home))
         unpack(name, home)
         bucket = stack.enter_context(bucket_of(recording, home))
@@ -210,20 +238,11 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
         if bucket:
             tier.connect(nodes, bucket, tier.NEVER)
         with running(nodes):
-            examiner.ask("stored", nodes)
-            if recording.has_writers and not recording.is_backup:
-                examiner.take("status", version7.status(nodes[0]))
+            read_and_write(recording, examiner, port, stack, nodes)
             if recording.has_cordon:
                 version8.check_cordon(nodes)
             if recording.has_long_journal:
                 version10.check_volume(nodes[0])
-            if recording.has_logins and port:
-                take = stack.enter_context(subscriptions.receiving(port))
-                examiner.take("webhook", take())
-            if recording.has_imports:
-                version8.renew(nodes[0])
-            examiner.ask("writes", nodes)
-            examiner.ask("stored still", nodes)
             if recording.nodes > 1:
                 compare_replicas(nodes[0])
             # The other nodes of a cluster are killed.
@@ -231,7 +250,8 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
         with running(nodes):
             examiner.ask("stored still", nodes)
             if has_upgrade(weir):
-                version = upgrade_and_try_features(recording, nodes[0])
+                version = upgrade(nodes[0])
+                try_features(recording, nodes[0])
                 if recording.is_split:
                     split(nodes, 1)
                 examiner.ask("stored still", nodes)

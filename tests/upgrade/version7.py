@@ -1,13 +1,11 @@
-"""Writer timeouts, message lengths, the limits of tokens and subscriptions, and what a cluster records about itself.
-
-Older nodes would ignore these limits and headers, so they are refused until the cluster version is raised."""
+"""Writer timeouts, message lengths, the limits of tokens and subscriptions, and what a cluster records about itself."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterator
 
-from weir_kit import Failure, Node, run, wait_until
+from weir_kit import Node, run, wait_until
 from weir_kit.bucket import Bucket
 
 from exchanges import ROOTED, Probe, Recorded, lasting
@@ -16,15 +14,8 @@ from retention import policy
 from story import BYTES, ROOT, TEXT, Write, delete, fork, post, put
 from tokens import OPERATOR, create, login, order
 
-REFUSED = 5
 LIMIT_TOKEN = ("token", "limit", "reader", "--max-requests", "0")
-CREATE_TOKEN = ("token", "create", "limited", "--allow", "read:text", "--max-requests", "1")
 LIMIT_SUBSCRIPTIONS = ("policy", "set", "teams/*", "--max-subscriptions", "1")
-HEADERS = (
-    ("PUT", "Weir-Writer-Timeout", "9"),
-    ("PUT", "Weir-Message-Lengths", "1,1"),
-    ("POST", "Weir-Message-Lengths", "1,1"),
-)
 # The first outlasts every test, and the second ends while the recording is made.
 LONG_TIMEOUT = {**TEXT, "Weir-Writer-Timeout": "3600"}
 SHORT_TIMEOUT = {**TEXT, "Weir-Writer-Timeout": "1"}
@@ -105,19 +96,7 @@ def has_limits(node: Node) -> bool:
     return run(node.program, ["token", "limit", "--help"]).returncode == 0
 
 
-def check_refused(node: Node) -> None:
-    """Before the upgrade. The comparisons that follow show that nothing was changed."""
-    for command in (LIMIT_TOKEN, CREATE_TOKEN, LIMIT_SUBSCRIPTIONS):
-        done = node.operate(*command)
-        if done.returncode != REFUSED or "cluster version 7" not in done.stderr:
-            raise Failure(f"weir {' '.join(command)} ended with {done.returncode}: {done.stdout}{done.stderr}")
-    for method, name, value in HEADERS:
-        answer = send(node.client, Request(method, f"{ROOT}version-7", {**TEXT, **login(OPERATOR), name: value}, b"ab"))
-        if b"cluster version 7" not in answer.body:
-            raise Failure(f"{method} with {name} got {answer.status}: {answer.body!r}")
-
-
 def check_accepted(node: Node) -> None:
-    """After the upgrade. The comparisons that follow show that the recorded token keeps its grants."""
+    """On data of version 6. The comparisons that follow show that the recorded token keeps its grants."""
     node.require(*LIMIT_TOKEN)
     node.require(*LIMIT_SUBSCRIPTIONS, "--dry-run")

@@ -1,6 +1,4 @@
-"""Imports, cordons, lasting transfers, and backups of survivors: what is recorded of them, and what follows.
-
-An older node could not decode the commands of cordons and imports, so they wait for the cluster version."""
+"""Imports, cordons, lasting transfers, and backups of survivors: what is recorded of them, and what follows."""
 
 from __future__ import annotations
 
@@ -16,9 +14,11 @@ from nodes import Request, send
 from retention import read
 from story import CENTURY_S, JSON, ROOT, TEXT, Write, delete, fork, offset, post, put
 from tokens import OPERATOR, login
-from version7 import LONG_TIMEOUT, REFUSED, SHORT_TIMEOUT
+from version7 import LONG_TIMEOUT, SHORT_TIMEOUT
 
 IMPORTS = "/v1/import/"
+# The exit code of a command that conflicts with a cordon.
+REFUSED = 5
 # A write that an import holds off gets this status.
 HELD_OFF = 503
 BEFORE = b"before the import\n"
@@ -221,24 +221,11 @@ def own_id(node: Node) -> str:
     return str(_status(node)["answered_by"])
 
 
-def check_import(node: Node, status: int) -> None:
-    """Imports a stream, and leaves nothing behind."""
+def check_accepted(node: Node) -> None:
+    """On data of version 7. A sole node cannot be cordoned, so it gets the opposite command. It leaves nothing behind."""
+    node.require("cluster", "uncordon", own_id(node))
     headers = {**TEXT, **login(OPERATOR), "Weir-Import-Id": "id", "Weir-Import-Last": "true"}
     answer = send(node.client, Request("POST", f"{IMPORTS}version-8", headers, b"ab"))
-    if answer.status != status:
-        raise Failure(f"an import got {answer.status} instead of {status}: {answer.body!r}")
+    if answer.status != 200:
+        raise Failure(f"an import got {answer.status}: {answer.body!r}")
     send(node.client, Request("DELETE", f"{ROOT}version-8", login(OPERATOR)))
-
-
-def check_refused(node: Node) -> None:
-    """Before the upgrade."""
-    done = node.operate("cluster", "cordon", own_id(node))
-    if done.returncode != REFUSED or "cluster version 8" not in done.stderr:
-        raise Failure(f"weir cluster cordon ended with {done.returncode}: {done.stdout}{done.stderr}")
-    check_import(node, 400)
-
-
-def check_accepted(node: Node) -> None:
-    """After the upgrade. A sole node cannot be cordoned, but the opposite command needs the same version."""
-    node.require("cluster", "uncordon", own_id(node))
-    check_import(node, 200)

@@ -1,6 +1,4 @@
-"""Start timeouts, and imports that give way to writers: what is recorded of them, and what follows.
-
-An older node would ignore a start timeout in the log, so these wait for the cluster version."""
+"""Start timeouts, and imports that give way to writers: what is recorded of them, and what follows."""
 
 from __future__ import annotations
 
@@ -9,7 +7,7 @@ from collections.abc import Iterator
 from weir_kit import Failure, Node, run, wait_until
 
 from exchanges import Probe
-from nodes import Answer, Request, send
+from nodes import Request, send
 from story import ROOT, TEXT, Write, offset, post, put
 from tokens import OPERATOR, login
 from version7 import KEEP_ALIVE, SHORT_TIMEOUT, wait_for_timeout
@@ -94,22 +92,10 @@ def has_start_timeouts(node: Node) -> bool:
     return "--start-timeout" in run(node.program, ["stream", "create", "--help"]).stdout
 
 
-def _create(node: Node) -> Answer:
-    headers = {**TEXT, **login(OPERATOR), "Weir-Writer-Timeout": "60", "Weir-Start-Timeout": "600"}
-    return send(node.client, Request("PUT", STREAM, headers))
-
-
-def check_refused(node: Node) -> None:
-    """Before the upgrade."""
-    answer = _create(node)
-    is_explained = b"unsupported-feature" in answer.body and b"cluster version 9" in answer.body
-    if answer.status != 400 or not is_explained:
-        raise Failure(f"a start timeout got {answer.status} before the upgrade: {answer.body!r}")
-
-
 def check_accepted(node: Node) -> None:
-    """After the upgrade. It leaves nothing behind."""
-    answer = _create(node)
+    """On data of version 8. It leaves nothing behind."""
+    headers = {**TEXT, **login(OPERATOR), "Weir-Writer-Timeout": "60", "Weir-Start-Timeout": "600"}
+    answer = send(node.client, Request("PUT", STREAM, headers))
     if answer.status != 201 or answer.headers.get("weir-start-timeout") != "600":
-        raise Failure(f"a start timeout got {answer.status} after the upgrade: {answer.headers} {answer.body!r}")
+        raise Failure(f"a start timeout got {answer.status}: {answer.headers} {answer.body!r}")
     send(node.client, Request("DELETE", STREAM, login(OPERATOR)))
