@@ -134,7 +134,8 @@ def upgrade(release: Release) -> None:
     with release.under_load("again, with the switch"):
         release.apply({})
         release.weir("cluster", "upgrade")
-    expect(version() > old_version, f"the cluster version is still {old_version}")
+    newest = {node["cluster_versions"]["newest"] for node in release.status()["nodes"]}
+    expect(newest == {version()}, f"the cluster version is {version()}, but the nodes support up to {newest}")
 
 
 def one_node(release: Release) -> None:
