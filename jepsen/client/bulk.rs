@@ -229,7 +229,7 @@ mod tests {
 
     fn close(stream: &str) -> Item {
         let request = Request::post(format!("{STREAMS}{stream}")).header(headers::STREAM_CLOSED, "true");
-        Item::of(&request.body(Bytes::new()).unwrap(), "", &mut Rng::new()).unwrap()
+        Item::of(&request.body(Bytes::new()).unwrap(), "", &mut Rng::with_seed(1)).unwrap()
     }
 
     #[test]

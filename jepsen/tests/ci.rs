@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use weir_test_kit::announce;
+use weir_test_kit::{announce, seed};
 
 use super::programs::{jepsen, machine, weir};
 
@@ -22,7 +22,7 @@ fn all_runs_of_ci_profile_are_valid() {
     if store.exists() {
         fs::remove_dir_all(&store).unwrap();
     }
-    let seed = fastrand::u64(..1_000_000).to_string();
+    let seed = seed().to_string();
     announce(&format!("jepsen: profile ci, seed {seed}, {}", weir.display()));
     let started = Instant::now();
     let mut command = jepsen();

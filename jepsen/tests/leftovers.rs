@@ -6,10 +6,9 @@ use std::process::{Child, Command};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use fastrand::Rng;
 use rustix::process::{Pid, Signal, kill_process};
-use weir_test_kit::announce;
 use weir_test_kit::wait::within;
+use weir_test_kit::{announce, seeded};
 
 use super::programs::{jepsen, machine, weir};
 
@@ -57,9 +56,7 @@ const CASES: [Case; 4] = [
 fn interrupted_run_leaves_nothing_behind() {
     let _machine = machine();
     let weir = weir();
-    let seed = fastrand::u64(..);
-    println!("seed {seed}");
-    let mut rng = Rng::with_seed(seed);
+    let mut rng = seeded();
     for case in CASES {
         let home = tempfile::tempdir().unwrap();
         // Everything that the run creates has this name in its own name, or in a path.

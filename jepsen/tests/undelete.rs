@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use weir_test_kit::seed;
+
 use super::programs::{jepsen, machine, weir};
 
 /// The run is valid only if it has killed the command and a node between two parts, and has run the command twice at once.
@@ -14,7 +16,7 @@ fn deleted_streams_come_back_whole_despite_kills() {
     if store.exists() {
         fs::remove_dir_all(&store).unwrap();
     }
-    let seed = fastrand::u64(..1_000_000).to_string();
+    let seed = seed().to_string();
     let mut command = jepsen();
     command.args(["run", "--undelete", "--workload", "tail", "--nemesis", "kill"]);
     command.args(["--time", "8", "--rate", "50", "--seed", &seed]);

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use fastrand::Rng;
 use weir_test_kit::cluster::Cluster;
 use weir_test_kit::process::program;
+use weir_test_kit::seeded;
 use weir_test_kit::wait::eventually;
 
 use super::load::{Load, wait_for_writes};
@@ -21,7 +21,7 @@ const NO_CLUSTER: Option<i32> = Some(15);
 #[test]
 fn forced_cluster_under_load_gets_new_nodes() {
     let mut cluster = Cluster::start(&["--groups", "4"]);
-    let (urls, mut rng) = (cluster.urls(), Rng::new());
+    let (urls, mut rng) = (cluster.urls(), seeded());
     let mut load = Load::create(&urls[0]);
     load.during(&urls, &mut rng, |_| wait_for_writes(&urls[0]));
     // Nothing that was acknowledged is only on the others.

@@ -17,12 +17,12 @@ use reqwest::blocking::Client;
 use weir_protocol::StreamName;
 use weir_storage::contract::Storage as _;
 use weir_storage::{Moment, RedbOptions, RedbStorage};
-use weir_test_kit::announce;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::process::{Process, program};
 use weir_test_kit::requests::http;
 use weir_test_kit::server::{Server, Storage};
 use weir_test_kit::wait::eventually;
+use weir_test_kit::{announce, seeded};
 
 use super::operator::stores;
 
@@ -122,9 +122,7 @@ const DAMAGES: [Damage; 37] = [
 
 #[test]
 fn damaged_or_missing_files_are_detected() {
-    let seed = fastrand::u64(..);
-    println!("seed {seed}");
-    let mut rng = Rng::with_seed(seed);
+    let mut rng = seeded();
     let (home, expected) = prepare();
     let (new, old) = (home.path().join("new"), home.path().join("old"));
     let (mut came, mut wrong) = (Vec::new(), Vec::new());

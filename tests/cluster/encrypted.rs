@@ -4,7 +4,6 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use fastrand::Rng;
 use tempfile::TempDir;
 use weir_test_kit::alarms::Injected;
 use weir_test_kit::certificates::Authority;
@@ -13,6 +12,7 @@ use weir_test_kit::paths::scratch;
 use weir_test_kit::ports::Ports;
 use weir_test_kit::process::{Process, program};
 use weir_test_kit::requests::http;
+use weir_test_kit::seeded;
 use weir_test_kit::wait::eventually;
 
 use super::load::Load;
@@ -99,7 +99,7 @@ fn peer_tls_rollout_and_ca_rotation_work_under_load() {
     let (first, second) = (Authority::generate(), Authority::generate());
     let files = [(); NODES].map(|()| Files::new(&first));
     let mut cluster = Cluster::start(&[]);
-    let (urls, mut rng) = (cluster.urls(), Rng::new());
+    let (urls, mut rng) = (cluster.urls(), seeded());
     let mut load = Load::create(&urls[0]);
     load.during(&urls, &mut rng, |_| restart_all(&mut cluster, |_| Vec::new()));
     nobody_was_cut_off(&mut load, "a rolling restart");

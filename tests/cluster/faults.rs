@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use reqwest::blocking::RequestBuilder;
-use weir_test_kit::announce;
 use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::{announce, seeded};
 
 use super::load::Load;
 
@@ -33,10 +33,7 @@ const FAULTS: [Fault; 4] = [Fault::KillLeader, Fault::PauseLeader, Fault::KillAl
 
 #[test]
 fn killed_and_paused_nodes_lose_nothing() {
-    let seed = fastrand::u64(..);
-    // The test runner shows this when the test fails.
-    println!("seed {seed}");
-    let mut rng = Rng::with_seed(seed);
+    let mut rng = seeded();
     let mut cluster = Cluster::start(&["--groups", "4", "--long-poll-timeout", "1s"]);
     let urls = cluster.urls();
     let mut load = Load::create(&urls[0]);

@@ -1,14 +1,14 @@
 //! Nodes that restart at other addresses, by the procedure of src/docs/kubernetes.md, "Move a cluster".
 
-use fastrand::Rng;
 use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::seeded;
 
 use super::load::{Load, wait_for_writes};
 
 #[test]
 fn addresses_change_singly_and_together_under_load() {
     let mut cluster = Cluster::start(&["--groups", "4"]);
-    let (urls, mut rng) = (cluster.urls(), Rng::new());
+    let (urls, mut rng) = (cluster.urls(), seeded());
     let mut load = Load::create(&urls[0]);
     load.during(&urls, &mut rng, |_| {
         for node in 0..NODES {

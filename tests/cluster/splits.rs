@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use fastrand::Rng;
 use serde_json::{Value, json};
 use weir_test_kit::alarms::{Injected, declare};
 use weir_test_kit::cluster::{Cluster, NODES};
@@ -15,6 +14,7 @@ use weir_test_kit::paths::scratch;
 use weir_test_kit::printed::Printed;
 use weir_test_kit::proxy::Fate;
 use weir_test_kit::s3::S3;
+use weir_test_kit::seeded;
 use weir_test_kit::wait::eventually;
 
 use super::load::Load;
@@ -153,7 +153,7 @@ fn tiered_streams_quotas_and_backups_follow_their_slots() {
 fn splits_resume_after_kills_and_end_in_forced_cluster() {
     let mut cluster = Cluster::start(&[]);
     assert_eq!(cluster.groups().len(), NODES);
-    let (urls, mut rng) = (cluster.urls(), Rng::new());
+    let (urls, mut rng) = (cluster.urls(), seeded());
     let mut load = Load::create(&urls[0]);
     write(&cluster);
     ask_for(&cluster, 7);

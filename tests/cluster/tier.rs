@@ -14,6 +14,7 @@ use weir_test_kit::paths::scratch;
 use weir_test_kit::printed::Printed;
 use weir_test_kit::proxy::Fate;
 use weir_test_kit::s3::{Fault, S3};
+use weir_test_kit::seeded;
 use weir_test_kit::wait::eventually;
 
 use super::operator::{
@@ -319,7 +320,7 @@ fn slow_or_throttling_bucket_is_tolerated() {
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
     let cluster = Cluster::start_with_variables(&flags, variables);
     let mut data = vec![0; 1 << 20];
-    fastrand::fill(&mut data);
+    seeded().fill(&mut data);
     let created = client().put(stream(&cluster, 0, "cold")).body(data).send().unwrap();
     assert_eq!(created.status(), 201);
     wait_until_tiered(&cluster);

@@ -154,6 +154,7 @@ fn run_suite(url: &str, variables: &[(&str, &str)]) -> Vec<Test> {
         .arg(format!("--outputFile={}", report.display()))
         .current_dir(&directory)
         .env("WEIR_URL", url)
+        .env("SEED", weir_test_kit::seed().to_string())
         .envs(variables.iter().copied())
         .output()
         .unwrap();

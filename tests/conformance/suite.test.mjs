@@ -1,5 +1,6 @@
 // The official suite against the server at WEIR_URL. Its own command line finds no tests under vitest 4.
 import { runConformanceTests } from "@durable-streams/server-conformance-tests"
+import { configureGlobal } from "fast-check"
 
 const baseUrl = process.env.WEIR_URL
 if (!baseUrl) throw new Error("WEIR_URL must be the base URL of the server under test")
@@ -14,5 +15,8 @@ if (token) {
     return send(input, { ...init, headers })
   }
 }
+
+// The suite's properties would draw new seeds in each run.
+configureGlobal({ seed: Number(process.env.SEED ?? 1) })
 
 runConformanceTests({ baseUrl, longPollTimeoutMs: 1000, subscriptions: true })

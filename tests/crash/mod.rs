@@ -5,9 +5,8 @@ mod load;
 
 use std::time::{Duration, Instant};
 
-use fastrand::Rng;
-use weir_test_kit::announce;
 use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::{announce, seeded};
 
 use ledger::Ledger;
 
@@ -30,10 +29,7 @@ fn redb_keeps_acknowledged_writes() {
 }
 
 fn survives(storage: Storage) {
-    let seed = fastrand::u64(..);
-    // The test runner shows this when the test fails.
-    println!("seed {seed}");
-    let mut rng = Rng::with_seed(seed);
+    let mut rng = seeded();
     let mut weir = Server::start(storage);
     let mut ledger = Ledger::create(&weir);
     let mut slowest = Duration::ZERO;

@@ -7,6 +7,7 @@ reset_environment() {
     for name in "${!WEIR_@}" "${!OTEL_@}" "${!CLICOLOR@}" "${!RUST_TEST_@}" PYTHONOPTIMIZE; do
         [[ $name =~ ^WEIR_(TEST|CRASH_|JOURNAL_CRASH_|MODEL_) ]] || unset "$name"
     done
+    export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-${WEIR_TEST_SEED:-1}}
     export NO_PROXY="${NO_PROXY:-${no_proxy:-}},localhost,127.0.0.1,127.0.0.0/8,::1"
     export no_proxy=$NO_PROXY
     umask 022

@@ -95,9 +95,9 @@ pub struct SoakOptions {
     /// How many operations per second each of the ten workloads does
     #[arg(long, default_value_t = 40)]
     rate: u64,
-    /// What everything random is drawn from
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
+    /// What everything random is drawn from [default: a new one]
+    #[arg(long)]
+    seed: Option<u64>,
     /// The program to test; the variable JEPSEN_BINARY does the same; cargo builds one when both are absent
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -118,7 +118,7 @@ impl SoakOptions {
             time: self.round,
             rate: self.rate,
             replication: 3,
-            seed: self.seed,
+            seed: self.seed.unwrap_or_else(|| fastrand::u32(..).into()),
             groups: 3,
             binary: self.binary.clone(),
             store: Some((self.store.clone()).unwrap_or_else(|| format!("jepsen-store/{now}-soak").into())),
@@ -138,6 +138,8 @@ impl SoakOptions {
 
 pub(super) async fn run(soak: &SoakOptions, place: Place, scratch: &Path) -> Result<ExitCode, Error> {
     let (options, stop) = (soak.of_run(), phases::watch_for_stop(place)?);
+    let seed = options.seed;
+    println!("jepsen: soak with --seed {seed}");
     let machine = phases::examine(place, scratch).await?;
     let (kinds, skipped) = phases::possible(&options, &machine);
     skipped.iter().for_each(|line| eprintln!("jepsen: skipped {line}"));
@@ -179,7 +181,7 @@ pub(super) async fn run(soak: &SoakOptions, place: Place, scratch: &Path) -> Res
         verdict = Verdict::Invalid;
     }
     let summary = format!(
-        "{table}\ngrown by more than 15 %: {grown:?}\nalerts: {alerts:?}\nskipped faults: {skipped:?}\n{}: {rounds} in {:.0?}\n",
+        "{table}\ngrown by more than 15 %: {grown:?}\nalerts: {alerts:?}\nskipped faults: {skipped:?}\nseed: {seed}\n{}: {rounds} in {:.0?}\n",
         verdict.to_string().to_uppercase(),
         began.elapsed()
     );

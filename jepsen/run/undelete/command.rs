@@ -56,7 +56,7 @@ impl Restore<'_> {
     /// Runs it against a random node, and returns how it has ended.
     pub(super) async fn run(&self, kill: Kill) -> Result<RestoreStep, Error> {
         let cluster = &self.context.cluster;
-        let node = cluster.node(fastrand::u32(1..=cluster.size()));
+        let node = cluster.node(self.context.random_node());
         let admin = node.addresses.admin;
         self.record(node.id, RestoreStep::Begins);
         let ended = match kill {

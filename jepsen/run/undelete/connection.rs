@@ -9,11 +9,11 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use weir_protocol::headers;
 
+use super::Context;
 use super::shape::Shape;
 use crate::client::Tcp;
 use crate::client::http::{Http, Whole};
 use crate::client::perform::{position, request, text};
-use crate::cluster::Cluster;
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -28,9 +28,10 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(cluster: &Cluster, stream: &str, shape: Shape) -> Self {
+    pub(super) fn new(context: &Context, stream: &str, shape: Shape) -> Self {
+        let cluster = &context.cluster;
         let network = Tcp(cluster.members().map(|node| node.addresses.client).collect());
-        let node = fastrand::u32(1..=cluster.size());
+        let node = context.random_node();
         Self {
             http: Http::to(Arc::new(network), node, REQUEST_TIMEOUT),
             node,

@@ -133,7 +133,7 @@ impl Cycle {
     async fn take_point(&self, existing: &[Arc<Stream>]) -> Result<Value, Error> {
         let cluster = &self.context.cluster;
         loop {
-            let node = cluster.node(fastrand::u32(1..=cluster.size()));
+            let node = cluster.node(self.context.random_node());
             for stream in existing {
                 stream.record(node.id, UndeleteStep::PointBegins);
             }

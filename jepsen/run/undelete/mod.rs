@@ -56,10 +56,19 @@ struct Context {
     series: PathBuf,
     /// Points fail during faults, so this matters only if a cycle gets stuck.
     last_point_error: Mutex<Option<String>>,
+    /// For the clients' pauses, and their choice of nodes.
+    rng: Mutex<Rng>,
 }
 
-async fn pause() {
-    sleep(Duration::from_millis(fastrand::u64(..MAX_PAUSE_MS))).await;
+impl Context {
+    fn random_node(&self) -> u32 {
+        self.rng.lock().u32(1..=self.cluster.size())
+    }
+
+    async fn pause(&self) {
+        let pause_ms = self.rng.lock().u64(..MAX_PAUSE_MS);
+        sleep(Duration::from_millis(pause_ms)).await;
+    }
 }
 
 /// The running operator.
@@ -79,19 +88,21 @@ impl Undeletes {
         options: &RunOptions,
         rest: Duration,
     ) -> Self {
+        let mut rng = Rng::with_seed(options.seed);
         let context = Arc::new(Context {
             cluster: Arc::clone(cluster),
             recorder: recorder.clone(),
             binary: setup.binary.clone(),
             series: setup.scratch.join("undelete"),
             last_point_error: Mutex::default(),
+            rng: Mutex::new(rng.fork()),
         });
         let (end, ended) = watch::channel(false);
         let (ready, is_ready) = oneshot::channel();
         let work = Operator {
             context: Arc::clone(&context),
             root: root.to_owned(),
-            rng: Rng::with_seed(options.seed),
+            rng,
             expects_faults: !options.nemesis.is_empty(),
             ready: Some(ready),
             ended,
@@ -157,7 +168,7 @@ impl Operator {
             let _ = ready.send(());
         }
         while self.expects_faults && !self.context.recorder.has_fault() && !*self.ended.borrow() {
-            pause().await;
+            self.context.pause().await;
         }
         sleep(Duration::from_millis(self.rng.u64(..MAX_INTERRUPTION_MS))).await;
     }

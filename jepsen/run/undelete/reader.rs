@@ -13,7 +13,6 @@ use weir_protocol::sse::Parser;
 use weir_protocol::{Offset, headers};
 
 use super::connection::{Connection, REQUEST_TIMEOUT, incarnation, next_offset};
-use super::pause;
 use super::stream::Stream;
 use crate::client::live::Control;
 use crate::client::perform::{earliest, is_true, offset_of};
@@ -57,7 +56,7 @@ impl Reader {
     pub(super) async fn follow(mut self) {
         self.read().await;
         while !self.is_done {
-            pause().await;
+            self.stream.context.pause().await;
             self.read().await;
         }
     }

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use weir_protocol::headers;
 
+use super::Context;
 use super::connection::{Connection, Headers, incarnation, next_offset};
 use super::shape::Shape;
-use super::{Context, pause};
 use crate::client::http::Whole;
 use crate::client::perform::offset;
 use crate::cluster::Error;
@@ -31,7 +31,7 @@ pub(super) struct Stream {
     pub(super) name: String,
     pub(super) shape: Shape,
     pub(super) recreate: Recreate,
-    context: Arc<Context>,
+    pub(super) context: Arc<Context>,
     first_incarnation: String,
     next_message: AtomicU64,
 }
@@ -43,7 +43,7 @@ impl Stream {
         let mut attempt = 0;
         loop {
             let name = format!("{stem}-{attempt}");
-            let mut connection = Connection::new(&context.cluster, &name, shape);
+            let mut connection = Connection::new(context, &name, shape);
             if let Some(response) = connection.send(Method::PUT, "", &[], Bytes::new()).await
                 && response.head.status.is_success()
             {
@@ -57,12 +57,12 @@ impl Stream {
                 };
             }
             attempt += 1;
-            pause().await;
+            context.pause().await;
         }
     }
 
     pub(super) fn connect(&self) -> Connection {
-        Connection::new(&self.context.cluster, &self.name, self.shape)
+        Connection::new(&self.context, &self.name, self.shape)
     }
 
     pub(super) fn record(&self, node: u32, step: UndeleteStep) {
@@ -83,7 +83,7 @@ impl Stream {
                 let text = String::from_utf8_lossy(&body);
                 return Err(Error::state(format!("{method} {}: {} {text}", self.name, head.status)));
             }
-            pause().await;
+            self.context.pause().await;
         }
     }
 
@@ -142,7 +142,7 @@ impl Stream {
         let mut connection = self.connect();
         loop {
             self.try_append(&mut connection).await;
-            pause().await;
+            self.context.pause().await;
         }
     }
 
@@ -150,7 +150,7 @@ impl Stream {
     pub(super) async fn append(&self) {
         let mut connection = self.connect();
         while self.try_append(&mut connection).await.is_none() {
-            pause().await;
+            self.context.pause().await;
         }
     }
 

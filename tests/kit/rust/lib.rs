@@ -60,9 +60,14 @@ pub fn announce(line: &str) {
     out.flush().unwrap();
 }
 
-/// A random generator. A failed test prints its seed, which `WEIR_TEST_SEED` sets.
-pub fn seeded() -> fastrand::Rng {
-    let seed = std::env::var("WEIR_TEST_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
+/// The seed of a randomised test: 1, unless `WEIR_TEST_SEED` has another one. A failed test prints it.
+pub fn seed() -> u64 {
+    let seed = std::env::var("WEIR_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("WEIR_TEST_SEED={seed}");
-    fastrand::Rng::with_seed(seed)
+    seed
+}
+
+/// A random generator with [`seed`].
+pub fn seeded() -> fastrand::Rng {
+    fastrand::Rng::with_seed(seed())
 }
