@@ -4,11 +4,12 @@ use std::fs;
 use std::ops::Range;
 
 use serde_json::{Value, json};
+use tempfile::TempDir;
 use weir_test_kit::cluster::Cluster;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::printed::Printed;
 use weir_test_kit::process::program;
-use weir_test_kit::wait::eventually;
+use weir_test_kit::wait::{eventually, with_enough_time};
 
 use super::operator::{append, assert_holds, client, command, create, delete, noise, read_from, stream};
 use super::points::{add_full_copy, add_point, head_status, json_of, location, now, trim};
@@ -35,22 +36,30 @@ fn results(report: &Value) -> Vec<String> {
         .collect()
 }
 
-#[test]
-fn deleted_streams_return_as_their_last_points_had_them() {
+/// A cluster after two points. The second has two streams that are about to end by themselves.
+struct TwoPoints {
+    cluster: Cluster,
+    home: TempDir,
+    before_first: String,
+    after_first: String,
+    second: Value,
+}
+
+/// `None` if those streams, which last for `seconds`, may have ended before the second point.
+fn take_two_points(seconds: u64) -> Option<TwoPoints> {
     let cluster = Cluster::start(&["--groups", "2"]);
     let home = scratch();
     let series = home.path().to_str().unwrap();
     let url = |name: &str| stream(&cluster, 0, &format!("a b/{name}"));
-    let restore = |args: &[&str]| {
-        command(
-            &cluster,
-            0,
-            &[&["restore-streams", series, "--prefix", "a b/"], args].concat(),
-        )
-    };
     policy(
         &cluster,
-        &["set", "a b/aging", "--retain-age", "2s", "--delete-when-empty"],
+        &[
+            "set",
+            "a b/aging",
+            "--retain-age",
+            &format!("{seconds}s"),
+            "--delete-when-empty",
+        ],
     );
     let before_first = now();
     for name in ["early", "late", "emptied", "reused", "twice", "continued", "kept"] {
@@ -61,7 +70,7 @@ fn deleted_streams_return_as_their_last_points_had_them() {
     // With these, a point has differences rather than whole catalogs.
     (0..40).for_each(|number| create(&stream(&cluster, 0, &format!("other/{number}")), ""));
     add_point(&cluster, series);
-    let since = now();
+    let after_first = now();
     for (name, text) in [
         ("emptied", ""),
         ("reused", "other"),
@@ -73,10 +82,38 @@ fn deleted_streams_return_as_their_last_points_had_them() {
     }
     delete(&url("early"));
     create(&url("brief"), "brief");
-    let expiring = client().put(url("expiring")).header("stream-ttl", 2).body("gone");
+    let expiring = client().put(url("expiring")).header("stream-ttl", seconds).body("gone");
     assert_eq!(expiring.send().unwrap().status(), 201);
     create(&url("aging"), "gone");
     let second = add_point(&cluster, series);
+    let is_in_time = head_status(&url("expiring")) == 200 && read_from(&url("aging"), "-1").0 == "gone";
+    is_in_time.then_some(TwoPoints {
+        cluster,
+        home,
+        before_first,
+        after_first,
+        second,
+    })
+}
+
+#[test]
+fn deleted_streams_return_as_their_last_points_had_them() {
+    let TwoPoints {
+        cluster,
+        home,
+        before_first,
+        after_first: since,
+        second,
+    } = with_enough_time(4, take_two_points);
+    let series = home.path().to_str().unwrap();
+    let url = |name: &str| stream(&cluster, 0, &format!("a b/{name}"));
+    let restore = |args: &[&str]| {
+        command(
+            &cluster,
+            0,
+            &[&["restore-streams", series, "--prefix", "a b/"], args].concat(),
+        )
+    };
     eventually("the policy deletes", || head_status(&url("aging")) == 404);
     eventually("the TTL runs out", || head_status(&url("expiring")) == 404);
     // A write advances the clock of its group, even if no sweep has run yet.

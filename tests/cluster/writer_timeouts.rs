@@ -119,11 +119,14 @@ fn timeouts_hold_through_forks_splits_outages_and_restores() {
     urls.iter().for_each(|url| create(url, "10"));
     let waiting = Vec::from_iter((0..12).map(|number| stream(&cluster, 2, &format!("waiting/{number}"))));
     let (before_split, after_split) = waiting.split_at(6);
-    before_split.iter().for_each(|url| create_waiting(url, &[]));
     let keep_all = || {
         urls.iter()
             .for_each(|url| eventually("a keep-alive", || keep_alive(url) == 204))
     };
+    for url in before_split {
+        keep_all();
+        create_waiting(url, &[]);
+    }
     thread::scope(|scope| {
         let split = scope.spawn(|| command(&cluster, 0, &["split", "--to", "3", "--wait"]).unwrap());
         while !split.is_finished() {
@@ -133,6 +136,7 @@ fn timeouts_hold_through_forks_splits_outages_and_restores() {
     });
     let forks = Vec::from_iter((0..6).map(|number| stream(&cluster, 1, &format!("fork/{number}"))));
     for fork in &forks {
+        keep_all();
         let headers = [
             ("stream-forked-from", "/v1/stream/kept/0"),
             ("weir-writer-timeout", "1"),
@@ -140,6 +144,7 @@ fn timeouts_hold_through_forks_splits_outages_and_restores() {
         assert_eq!(send("PUT", fork, &headers, "").status(), 201);
     }
     for fork in after_split {
+        keep_all();
         create_waiting(fork, &[("stream-forked-from", "/v1/stream/kept/0")]);
     }
     keep_all();

@@ -1,8 +1,7 @@
 //! Compares the closed forms with the search on small random histories of one stream. They must agree.
 
-use std::time::Instant;
-
 use proptest::prelude::*;
+use rustix::time::{ClockId, clock_gettime};
 
 use super::build::*;
 use crate::check::{Verdict, check};
@@ -166,9 +165,11 @@ fn long_history_is_checked_quickly() {
     }
     let history = b.history();
     assert!(history.events.len() > 200_000);
-    let began = Instant::now();
+    // Unlike the time that passes, this does not depend on what else the machine runs.
+    let cpu_seconds = || clock_gettime(ClockId::ThreadCPUTime).tv_sec;
+    let began = cpu_seconds();
     let judgement = check(&history);
-    let took = began.elapsed();
+    let took = cpu_seconds() - began;
     assert_eq!(judgement.verdict, Verdict::Valid, "{judgement:#?}");
-    assert!(took.as_secs() < 90, "{took:?}");
+    assert!(took < 90, "{took} s");
 }

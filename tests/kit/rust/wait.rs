@@ -68,6 +68,15 @@ pub fn within<O: Outcome>(limit: Duration, what: &str, mut check: impl FnMut() -
     }
 }
 
+/// For steps that must end within a TTL or a similar time, which `attempt` gets in seconds. If it returns `None` because the
+/// time has run out, it is repeated with twice as much. So the time can be short, although a busy machine may overrun it.
+#[track_caller]
+pub fn with_enough_time<T>(first_seconds: u64, attempt: impl FnMut(u64) -> Option<T>) -> T {
+    let times = std::iter::successors(Some(first_seconds), |seconds| Some(2 * seconds));
+    let mut times = times.take_while(|seconds| *seconds < PATIENCE.as_secs());
+    times.find_map(attempt).expect("every attempt has run out of time")
+}
+
 /// Like [`eventually`], in async code and for at most [`IN_PROCESS_PATIENCE`].
 pub async fn eventually_async<O: Outcome, F: Future<Output = O>>(what: &str, mut check: impl FnMut() -> F) -> O::Value {
     let limit = IN_PROCESS_PATIENCE;
