@@ -7,8 +7,8 @@
 //! | `undelete` | Deletes streams and brings them back, with kills |
 //! | `programs` | Finds the programs to test |
 //!
-//! The tests need the machine for themselves. Neither Cargo nor `tests/all` runs another test program of equal priority
-//! beside this one, and a lock lets its tests take turns.
+//! The tests need the machine for themselves. Cargo runs no other test program beside this one, and a lock lets its
+//! tests take turns. `tests/all` runs them one by one, with only idle tests beside them.
 
 #[cfg(test)]
 mod ci;
