@@ -24,7 +24,7 @@ export function randomFaults(random) {
 }
 
 /** `choose` gets each request and its body, and returns its fault, if any. */
-export async function startProxy(node, choose, random = Math.random) {
+export async function startProxy(node, choose, random = seeded(Number(process.env.SEED))) {
   const proxy = { counts: {} }
   const server = createServer(async (request, response) => {
     const body = await buffer(request).catch(() => undefined)

@@ -272,7 +272,7 @@ impl Events {
 
 /// A random generator. A failed test prints its seed, which `WEIR_TEST_SEED` sets.
 pub(crate) fn seeded() -> fastrand::Rng {
-    let seed = std::env::var("WEIR_TEST_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
+    let seed = std::env::var("WEIR_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("WEIR_TEST_SEED={seed}");
     fastrand::Rng::with_seed(seed)
 }

@@ -203,9 +203,7 @@ fn use_up_quota(http: &Client, server: &Server, side: &str) {
 
 #[test]
 fn random_items_equal_single_requests() {
-    let seed = std::env::var("WEIR_TEST_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
-    println!("WEIR_TEST_SEED={seed}");
-    let mut random = Rng::with_seed(seed);
+    let mut random = weir_test_kit::seeded();
     let home = tempfile::tempdir().unwrap();
     let file = token_file(home.path());
     let server = Server::start_in(

@@ -107,7 +107,7 @@ fn variable(name: &str) -> Option<u64> {
 
 #[tokio::test]
 async fn scan_agrees_with_hyper_on_fragments() {
-    let seed = variable("WEIR_TEST_SEED").unwrap_or_else(|| fastrand::u64(..));
+    let seed = variable("WEIR_TEST_SEED").unwrap_or(1);
     let cases = variable("WEIR_TEST_CASES").unwrap_or(CASES);
     let mut rng = Rng::with_seed(seed);
     let mut later_cuts = 0;

@@ -38,8 +38,8 @@ fn crash(kind: Kind, test: &str) {
         work_until_killed(kind, &task);
     }
     let kills = std::env::var("WEIR_CRASH_KILLS").map_or(KILLS, |kills| kills.parse().unwrap());
-    let seed = std::env::var("WEIR_CRASH_SEED").map_or_else(|_| fresh_seed(), |seed| seed.parse().unwrap());
-    println!("WEIR_CRASH_SEED={seed}");
+    let seed = std::env::var("WEIR_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
+    println!("WEIR_TEST_SEED={seed}");
     let store = Store::new(kind);
     let mut check = Check::new(kind, seed, store);
     for round in 0..kills {
@@ -50,13 +50,6 @@ fn crash(kind: Kind, test: &str) {
     } = check;
     println!("{kind:?}: {kills} kills, {next} batches, {acked} acknowledged, {unacked} found that were not");
     assert!(next > kills, "hardly anything was written before the kills");
-}
-
-fn fresh_seed() -> u64 {
-    let now = std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .unwrap();
-    u64::from(now.subsec_nanos()) ^ now.as_secs()
 }
 
 /// Runs the child process.
