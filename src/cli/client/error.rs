@@ -71,13 +71,11 @@ pub(crate) enum ClientError {
     /// The response does not come from the admin API.
     #[error("the response from {0} is invalid; is it the admin port of a Weir server?")]
     NoAdminPort(String),
-    /// The server's version does not support the operation.
-    #[error("the server at {0} cannot make a backup: its version is older than this command's")]
-    OlderServer(String),
     /// Replicas differ, or could not be compared.
     #[error("{0}")]
     NotEqual(String),
-    /// A scrub left replicas damaged or unverified, an erasure left data, a move was aborted, or a cordoned node still leads.
+    /// A scrub left replicas damaged or unverified, an erasure left data, a move was aborted, a cordoned node still leads, or
+    /// a node is not ready.
     #[error("{0}")]
     Unhealthy(String),
     /// The input cannot be read.
@@ -256,7 +254,6 @@ impl ClientError {
             | Self::Cancelled
             | Self::NoStreamServer(_)
             | Self::NoAdminPort(_)
-            | Self::OlderServer(_)
             | Self::NotEqual(_)
             | Self::Unhealthy(_)
             | Self::Input { .. }

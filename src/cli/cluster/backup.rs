@@ -127,9 +127,10 @@ pub(super) async fn backup(
         target.abandon();
         return Err(with_advice(client, error).await);
     }
-    let recorded = sources
-        .try_nodes(|_| true, async |client, _| record(client).await)
-        .await;
+    let record = async |client: &ApiClient, _: &mut _| {
+        api::post(client, routes::RecordBackup, &RecordBackup { point: None }).await
+    };
+    let recorded = sources.try_nodes(|_| true, record).await;
     drop(sources);
     if let Err(error) = recorded {
         print_stderr(format_args!(
@@ -196,7 +197,8 @@ pub(super) fn report_pruned(pruned: Result<Pruned, BackupError>) -> Result<(), C
 /// A manifest without groups and tokens.
 pub(super) fn begin_manifest(client: &ApiClient, status: &Status, now: SystemTime) -> Result<Manifest, ClientError> {
     if status.replication_factor == 0 {
-        return Err(ClientError::OlderServer(client.url().to_owned()));
+        let cause = format!("the node at {} does not know its cluster yet; try again", client.url());
+        return Err(ClientError::Unhealthy(cause));
     }
     Ok(Manifest {
         cluster: status.cluster.clone(),
@@ -329,17 +331,9 @@ pub(super) async fn tokens(sources: &mut Sources<'_>) -> Result<Vec<BackupToken>
 async fn tokens_of(client: &ApiClient) -> Result<Vec<BackupToken>, ClientError> {
     match api::get(client, routes::BackUpTokens).await {
         Ok((_, response)) => Ok(response.tokens),
-        // A server without authentication, or an older one.
+        // A server without authentication lacks the route.
         Err(error) if error.exit() == Exit::NotFound => Ok(Vec::new()),
         Err(error) => Err(error),
-    }
-}
-
-/// Records the backup in the cluster. Older servers do not support this.
-async fn record(client: &ApiClient) -> Result<(), ClientError> {
-    match api::post(client, routes::RecordBackup, &RecordBackup { point: None }).await {
-        Err(error) if matches!(error.exit(), Exit::NotFound | Exit::Conflict) => Ok(()),
-        result => result.map(drop),
     }
 }
 

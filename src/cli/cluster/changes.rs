@@ -155,8 +155,7 @@ pub(super) async fn transfer(client: &ApiClient, args: &TransferArgs, json: bool
 fn warn_unless_pinned(pinned: Option<bool>) {
     if pinned == Some(false) {
         print_stderr(format_args!(
-            "weir: the balancer may revert this transfer soon, because an upgrade is unfinished or the meta \
-             group did not respond"
+            "weir: the balancer may revert this transfer soon, because the meta group did not respond"
         ));
     }
 }

@@ -44,17 +44,14 @@ pub(super) struct Download<'a> {
 enum Source {
     /// The download's id.
     Pieces(String),
-    /// The file in one response, from a node of an older release or through a load balancer.
+    /// The file in one response, through a load balancer.
     SingleResponse(Response),
 }
 
 impl<'a> Download<'a> {
     pub(super) async fn begin(client: &'a ApiClient, group: u64) -> Result<Self, ClientError> {
-        let source = match api::post(client, routes::BeginDownload(group), &Begin::default()).await {
-            Err(error) if error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) => request_file(client, group).await?,
-            response => Source::Pieces(response?.1.download),
-        };
-        Ok(Self::new(client, Some(group), source))
+        let (_, begun) = api::post(client, routes::BeginDownload(group), &Begin::default()).await?;
+        Ok(Self::new(client, Some(group), Source::Pieces(begun.download)))
     }
 
     /// Begins a file that the node makes of `source`, from the plan of a backup of survivors.
@@ -146,7 +143,8 @@ impl<'a> Download<'a> {
             return Err(error);
         };
         self.end().await;
-        self.source = request_file(self.client, group).await?;
+        let request = api::request(self.client, &routes::BackUpGroup(group));
+        self.source = Source::SingleResponse(self.client.begin(request).await?);
         Ok(())
     }
 
@@ -157,12 +155,6 @@ impl<'a> Download<'a> {
             let _ = timeout(END_TIMEOUT, self.client.send(request)).await;
         }
     }
-}
-
-async fn request_file(client: &ApiClient, group: u64) -> Result<Source, ClientError> {
-    Ok(Source::SingleResponse(
-        client.begin(api::request(client, &routes::BackUpGroup(group))).await?,
-    ))
 }
 
 /// Requests the bytes at an offset until some arrive. There are none at the end.

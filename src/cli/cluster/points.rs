@@ -345,7 +345,7 @@ fn is_misconfiguration(error: &ClientError) -> bool {
                 | ErrorKind::ReadOnlyFilesystem
                 | ErrorKind::InvalidInput
         ),
-        ClientError::Untrusted { .. } | ClientError::NoAdminPort(_) | ClientError::OlderServer(_) => true,
+        ClientError::Untrusted { .. } | ClientError::NoAdminPort(_) => true,
         _ => !error.is_transient() && matches!(error.exit(), Exit::Conflict | Exit::Refused | Exit::Usage),
     }
 }

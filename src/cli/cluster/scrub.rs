@@ -55,7 +55,7 @@ fn failures(scrub: &Scrub, started: &Scrub) -> Vec<String> {
             None if reply.is_some_and(|reply| reply.state == "incomplete") => {
                 format!("node {node} was not verified: it has restarted, or its replicas have changed")
             }
-            None => format!("node {node} was not verified: it is unreachable, or runs an older release"),
+            None => format!("node {node} was not verified: it is unreachable"),
         });
     }
     failures

@@ -1,6 +1,5 @@
 //! Shows the state of a cluster: `status`, `nodes`, `groups`, and how to add a node.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -10,7 +9,6 @@ use weir_admin_api::cluster::{LeaseWait, Status};
 use weir_admin_api::groups::Group;
 use weir_admin_api::nodes::{Health, Node, NodeHealth, Nodes};
 use weir_admin_api::routes;
-use weir_server::exit::Exit;
 
 use super::{api, recover, split, tier, wait, work};
 use crate::client::{ApiClient, ClientError, report};
@@ -367,7 +365,8 @@ pub(super) async fn add(client: &ApiClient, json: bool) -> Result<(), ClientErro
     let active = nodes.iter().filter(|node| node.state == "active");
     let peers: Vec<&str> = active.map(|node| node.peer_address.as_str()).collect();
     let join = shell_quote(&peers.join(","));
-    let shared = shared_settings(client).await?;
+    let (_, node) = api::get(client, routes::GetNode).await?;
+    let shared = node.shared_settings;
     let flag = |(key, value): (&String, &String)| format!(" --{} {}", key.replace('_', "-"), shell_quote(value));
     let flags: String = shared.iter().map(flag).collect();
     let mut advice =
@@ -404,15 +403,6 @@ HOST is the name or address under which the other nodes reach the new node. It t
 see `weir cluster status --wait`."
     );
     report(json, &value, &text)
-}
-
-/// The settings that a new node needs. An older server names none.
-async fn shared_settings(client: &ApiClient) -> Result<BTreeMap<String, String>, ClientError> {
-    match api::get(client, routes::GetNode).await {
-        Ok((_, node)) => Ok(node.shared_settings),
-        Err(error) if error.exit() == Exit::NotFound => Ok(BTreeMap::new()),
-        Err(error) => Err(error),
-    }
 }
 
 /// Whether a connection from another machine to this address would reach that machine itself.

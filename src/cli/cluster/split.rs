@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use reqwest::StatusCode;
 use serde_json::Value;
 use tokio::time::Instant;
 use weir_admin_api::groups::{CurrentSplit, SplitTo, Splits};
@@ -131,7 +130,6 @@ pub(super) async fn split(client: &ApiClient, args: &SplitArgs, json: bool) -> R
     let mut version = 0;
     let mut slots_before = None;
     if args.group.is_some() || args.to.is_some() || args.cancel {
-        status(client).await?;
         slots_before = slots(client, args.group).await?;
         let (_, accepted) = match (args.group, args.to) {
             (Some(group), _) => api::post(client, routes::SplitGroup(group), &NoArguments {}).await?,
@@ -189,15 +187,7 @@ pub(super) async fn retry_during_split<T>(
 }
 
 async fn status(client: &ApiClient) -> Result<(Value, Splits), ClientError> {
-    api::get(client, routes::GetSplits)
-        .await
-        .map_err(|error| match error.status() {
-            Some(StatusCode::NOT_FOUND) => ClientError::Unhealthy(format!(
-                "the server at {} cannot split groups: its version is older than this command's",
-                client.url()
-            )),
-            _ => error,
-        })
+    api::get(client, routes::GetSplits).await
 }
 
 /// Polls until the status has at least `version`. With `waits`, also until no split is left.

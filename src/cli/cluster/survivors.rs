@@ -35,7 +35,7 @@ pub(super) async fn backup(
     prefer: Option<u64>,
     json: bool,
 ) -> Result<(), ClientError> {
-    let mut plan = request_plan(client, prefer).await?;
+    let (_, mut plan) = api::long_post(client, routes::PlanSurvivorBackup, &PlanSurvivors { prefer }).await?;
     if plan.groups.iter().all(|group| group.plan.continues.is_none()) {
         let text = "nothing was written: no node that responds has a replica of any group";
         return Err(ClientError::Unhealthy(text.to_owned()));
@@ -92,13 +92,6 @@ pub(super) async fn backup(
         ),
         exit: Exit::Failed,
     })
-}
-
-async fn request_plan(client: &ApiClient, prefer: Option<u64>) -> Result<SurvivorsPlan, ClientError> {
-    match api::long_post(client, routes::PlanSurvivorBackup, &PlanSurvivors { prefer }).await {
-        Err(error) if error.exit() == Exit::NotFound => Err(ClientError::OlderServer(client.url().to_owned())),
-        response => response.map(|(_, plan)| plan),
-    }
 }
 
 fn describe_plan(plan: &SurvivorsPlan, copied: &[Copied<'_>], status: &Status) -> String {
