@@ -49,8 +49,8 @@ impl From<ClientError> for ImportError {
 }
 
 impl Import<'_> {
-    /// Whether the server has an importer, and requests reach it. This changes nothing.
-    pub(crate) async fn is_available(client: &ApiClient, name: &StreamName) -> bool {
+    /// Whether requests reach the importer, which a proxy may not route. This changes nothing.
+    pub(crate) async fn is_reachable(client: &ApiClient, name: &StreamName) -> bool {
         cancel(client, name, "weir-probe").await
     }
 
@@ -82,19 +82,7 @@ impl Import<'_> {
     }
 
     async fn send(&mut self, is_last: bool) -> Result<FullResponse, ImportError> {
-        let request = || {
-            let mut request = self
-                .client
-                .import(Method::POST, self.name)
-                .header(headers::WEIR_IMPORT_ID, &self.id)
-                .header(headers::WEIR_IMPORT_START, offset_at(self.part.start))
-                .header(headers::WEIR_IMPORT_OFFSET, offset_at(self.part.position));
-            if is_last {
-                request = request.header(headers::WEIR_IMPORT_LAST, "true");
-            }
-            self.add_to(request, is_last)
-        };
-        let response = retry::send(self.client, self.retry_for, request).await?;
+        let response = retry::send(self.client, self.retry_for, || self.request(is_last)).await?;
         let next = response.next_position()?;
         if response.status != StatusCode::OK && next <= self.part.position {
             return Err(ImportError::Raced);
@@ -103,8 +91,17 @@ impl Import<'_> {
         Ok(response)
     }
 
-    /// Adds the current part to a request, which may also be a create or an append.
-    pub(crate) fn add_to(&self, mut request: RequestBuilder, is_last: bool) -> RequestBuilder {
+    /// The request with the current part.
+    fn request(&self, is_last: bool) -> RequestBuilder {
+        let mut request = self
+            .client
+            .import(Method::POST, self.name)
+            .header(headers::WEIR_IMPORT_ID, &self.id)
+            .header(headers::WEIR_IMPORT_START, offset_at(self.part.start))
+            .header(headers::WEIR_IMPORT_OFFSET, offset_at(self.part.position));
+        if is_last {
+            request = request.header(headers::WEIR_IMPORT_LAST, "true");
+        }
         for (name, value) in &self.settings {
             request = request.header(*name, value);
         }
@@ -164,7 +161,7 @@ impl Part {
     }
 
     /// An empty part has room for any message.
-    pub(crate) fn has_room_for(&self, message: &[u8]) -> bool {
+    fn has_room_for(&self, message: &[u8]) -> bool {
         if self.messages.is_empty() {
             return true;
         }
@@ -174,7 +171,7 @@ impl Part {
         body_bytes <= self.max_body_bytes && !has_all_lengths && self.snapshot != Some(self.end)
     }
 
-    pub(crate) fn push(&mut self, message: Bytes) {
+    fn push(&mut self, message: Bytes) {
         let stored_bytes = self.position.saturating_sub(self.end);
         self.end += message.len() as u64 + u64::from(self.is_json);
         self.messages.push_back(message);

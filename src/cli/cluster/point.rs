@@ -10,8 +10,6 @@ use weir_admin_api::nodes::Node;
 use weir_admin_api::routes;
 use weir_cluster::Manifest;
 use weir_cluster::points::{Chain, Draft, GroupCopy, PointError};
-use weir_protocol::Feature;
-use weir_server::exit::Exit;
 
 use super::api;
 use super::backup::{self, Destination};
@@ -57,7 +55,6 @@ impl Contact {
         let (_, status) = timeout(STATUS_TIMEOUT, api::get(&client, routes::GetCluster))
             .await
             .map_err(silent)??;
-        require_points(&status)?;
         Ok(Self { client, status })
     }
 
@@ -88,22 +85,6 @@ impl Contact {
         chain.accept(draft)?;
         Ok(manifest)
     }
-}
-
-/// Older nodes know neither points nor `Weir-Message-Lengths`.
-pub(super) fn require_points(status: &Status) -> Result<(), ClientError> {
-    let version = status.cluster_version;
-    if Feature::BackupPoints.is_in(version) {
-        return Ok(());
-    }
-    Err(ClientError::Incomplete {
-        summary: format!(
-            "backup points and restore-streams need cluster version {}, but the cluster has {version}. Upgrade all nodes, and see \
-             `weir cluster status`",
-            Feature::BackupPoints.version()
-        ),
-        exit: Exit::Conflict,
-    })
 }
 
 struct PointDestination {

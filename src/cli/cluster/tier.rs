@@ -8,7 +8,6 @@ use serde_json::Value;
 use weir_admin_api::cluster::Status;
 use weir_admin_api::tier::{Tier, TierMode};
 use weir_admin_api::{Json, NoArguments, Route, routes};
-use weir_protocol::Feature;
 
 use super::{api, show, split, tier_repair, wait};
 use crate::client::{ApiClient, ClientError, report};
@@ -105,11 +104,9 @@ pub(super) async fn tier(client: &ApiClient, args: &TierArgs, json: bool) -> Res
         }
         Some(Operation::Recall { wait: true }) => {
             switch(client, routes::RecallTier).await?;
-            let (value, status) = wait_for_recall(client).await?;
-            if Feature::BucketState.is_in(status.cluster_version) {
-                split::retry_during_split(client, None, async || tier_repair::sweep(client).await).await?;
-            }
-            (value, status)
+            let recalled = wait_for_recall(client).await?;
+            split::retry_during_split(client, None, async || tier_repair::sweep(client).await).await?;
+            recalled
         }
     };
     let lines = status

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use reqwest::StatusCode;
 use thiserror::Error;
-use weir_protocol::Feature;
 use weir_server::exit::Exit;
 
 use crate::client::error::ClientError;
@@ -29,10 +28,7 @@ pub(super) enum CopyError {
     Outdated(&'static str),
     #[error("the source and the target are the same stream")]
     Same,
-    #[error(
-"the target must be Weir with cluster version {} or later, which is needed to rule out duplicates",
-        Feature::Preconditions.version()
-)]
+    #[error("the target must be Weir, which is needed to rule out duplicates")]
     Unsupported,
     #[error("the signal handlers cannot be installed: {0}")]
     Signals(io::Error),

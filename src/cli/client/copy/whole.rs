@@ -24,8 +24,8 @@ pub(super) async fn import(
     let incarnation = head.incarnation()?;
     if !head.closed()
         || !*context
-            .has_importer
-            .get_or_init(|| Import::is_available(client, name))
+            .reaches_importer
+            .get_or_init(|| Import::is_reachable(client, name))
             .await
     {
         return None;

@@ -10,11 +10,10 @@ use weir_admin_api::policies::{Policies, Policy};
 use weir_admin_api::routes;
 use weir_cluster::LatestBackup;
 use weir_cluster::points::Stream;
-use weir_protocol::{Feature, Incarnation, Retention, StreamName, Timestamp};
+use weir_protocol::{Incarnation, Retention, StreamName, Timestamp};
 use weir_server::config;
 
-use super::super::api;
-use super::super::{point, tier_repair};
+use super::super::{api, tier_repair};
 use super::mark::{self, mark_name};
 use super::retention::{limits_of, policy_of};
 use crate::client::{ApiClient, ClientError, FullResponse, send_with_retries, stream_names};
@@ -47,7 +46,6 @@ pub(super) fn created_at(head: &FullResponse) -> Option<Timestamp> {
 pub(super) struct Target<'a> {
     pub(super) client: &'a ApiClient,
     pub(super) cluster: String,
-    pub(super) has_importer: bool,
     pub(super) max_body_bytes: usize,
     /// Set after a signal, or an error that affects all streams.
     pub(super) is_stopping: Cell<bool>,
@@ -64,7 +62,6 @@ pub(super) struct Target<'a> {
 impl<'a> Target<'a> {
     pub(super) async fn open(client: &'a ApiClient) -> Result<Self, ClientError> {
         let (_, status) = api::get(client, routes::GetCluster).await?;
-        point::require_points(&status)?;
         let (_, node) = api::get(client, routes::GetNode).await?;
         let max_body_bytes = node.settings.get("max_body_bytes");
         let max_body_bytes = max_body_bytes.and_then(|text| usize::try_from(config::bytes(text).ok()?).ok());
@@ -79,7 +76,6 @@ impl<'a> Target<'a> {
         let policies = response.and_then(|response| api::parse_response(client, &response.body));
         Ok(Self {
             client,
-            has_importer: Feature::Imports.is_in(status.cluster_version),
             cluster: status.cluster,
             max_body_bytes: max_body_bytes.unwrap_or(usize::MAX),
             is_stopping: Cell::new(false),

@@ -322,7 +322,6 @@ impl<'a> Transfer<'a> {
             from,
             shift: self.shift,
         };
-        write.check()?;
         let outcome = match existing {
             Some(_) => Outcome::Completed,
             None => Outcome::Created,

@@ -1,14 +1,11 @@
 //! Creates or completes one stream atomically.
 
-use reqwest::Method;
-use reqwest::header::IF_NONE_MATCH;
 use weir_cluster::points::{LastSeen, Spool, Stream};
-use weir_protocol::{Feature, Lifetime, StreamName, headers};
-use weir_server::exit::Exit;
+use weir_protocol::{Lifetime, StreamName, headers};
 
 use super::compare::Messages;
 use super::target::{RETRY_TIME, Target};
-use crate::client::{ClientError, FullResponse, Import, ImportError, Part, offset_at, print_stderr};
+use crate::client::{ClientError, FullResponse, Import, ImportError, Part, print_stderr};
 
 const PART_BYTES: usize = 1 << 20;
 
@@ -31,30 +28,9 @@ impl Write<'_> {
         self.tail > 0
     }
 
-    /// Fails if the stream's record shows that the cluster cannot take it.
-    pub(super) fn check(&self) -> Result<(), ClientError> {
-        let stream = &self.source.backed_up.stream;
-        // An append can begin a snapshot, but a create cannot.
-        let needs_part = |snapshot| snapshot > self.from || self.incarnation.is_none();
-        if self.target.has_importer {
-            Ok(())
-        } else if self.from - self.shift != self.tail {
-            Err(needs_importer("it was trimmed"))
-        } else if self.source.snapshot().is_some_and(needs_part) {
-            Err(needs_importer("it has a snapshot"))
-        } else if (stream.readable().end - self.from).saturating_sub(1) > self.target.max_body_bytes as u64 {
-            Err(needs_importer("it is larger than max_body_bytes"))
-        } else {
-            Ok(())
-        }
-    }
-
     pub(super) async fn run(&self, spools: &[Spool]) -> Result<(), ImportError> {
         let messages = Messages::new(spools, self.source, self.from)?;
         let mut import = self.import();
-        if !self.target.has_importer {
-            return Ok(self.send_plain(import, messages).await?);
-        }
         let result = self.send_parts(&mut import, messages).await;
         if matches!(result, Err(ImportError::Failed(_))) && !import.cancel().await && self.is_irrevocable() {
             print_stderr(format_args!(
@@ -73,7 +49,7 @@ impl Write<'_> {
             settings.extend(settings_of(stream));
         }
         let mut max_body_bytes = self.target.max_body_bytes;
-        if self.target.has_importer && !self.is_irrevocable() {
+        if !self.is_irrevocable() {
             max_body_bytes = max_body_bytes.min(PART_BYTES);
         }
         let snapshot = self
@@ -105,33 +81,6 @@ impl Write<'_> {
             import.push(message).await?;
         }
         import.finish().await.map(drop)
-    }
-
-    /// A single create or append is atomic without the importer.
-    async fn send_plain(&self, mut import: Import<'_>, mut messages: Messages<'_>) -> Result<(), ClientError> {
-        while let Some(message) = messages.next()? {
-            if !import.part.has_room_for(&message) {
-                return Err(needs_importer("it has too many messages for one request"));
-            }
-            import.part.push(message);
-        }
-        let stream = |method| self.target.client.stream(method, self.name);
-        let request = || match self.incarnation {
-            None => stream(Method::PUT).header(IF_NONE_MATCH, "*"),
-            Some(_) => stream(Method::POST).header(headers::STREAM_EXPECTED_OFFSET, offset_at(self.tail)),
-        };
-        self.target.send(|| import.add_to(request(), true)).await.map(drop)
-    }
-}
-
-fn needs_importer(reason: &str) -> ClientError {
-    ClientError::Incomplete {
-        summary: format!(
-            "{reason}, so it needs cluster version {} to be restored exactly. Finish the upgrade, and repeat \
-             the command",
-            Feature::Imports.version()
-        ),
-        exit: Exit::Conflict,
     }
 }
 

@@ -5,30 +5,8 @@ use weir_test_kit::commands::{Done, Running, cluster, run, weir};
 use weir_test_kit::dev_cluster::{DevPorts, dev_nodes};
 use weir_test_kit::ports::{ANY, Ports};
 use weir_test_kit::printed::Printed;
-use weir_test_kit::process::command;
 use weir_test_kit::server::{Server, Storage};
 use weir_test_kit::wait::{LONG, eventually};
-
-#[test]
-fn old_cluster_upgrades_as_advised() {
-    let home = tempfile::tempdir().unwrap();
-    let recording = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../tests/upgrade/data/redb-ended.tar.gz"
-    );
-    let unpacked = command("tar").args(["xzf", recording, "-C"]).arg(home.path()).output();
-    Done::of(unpacked.unwrap()).ok();
-    let server = Server::start_in(&home.path().join("node-1"), &[]);
-    let series = home.path().join("series");
-    let refusal = server.cluster(&["backup", series.to_str().unwrap(), "--point"]).err;
-    let status = Printed::find(&refusal, "weir cluster status").with(&["--wait"]);
-    let status = status.run(&server.admin_url).unwrap();
-    let refusal = server.cluster(&["split", "1"]).refused(5);
-    let upgrade = Printed::find(&refusal, "weir cluster upgrade");
-    assert_eq!(upgrade.args(), Printed::find(&status, "weir cluster upgrade").args());
-    upgrade.run(&server.admin_url).unwrap();
-    eventually("the split is accepted", || server.cluster(&["split", "1"]).code == 0);
-}
 
 #[test]
 fn ignored_groups_setting_leads_to_split() {

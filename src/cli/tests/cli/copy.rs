@@ -438,7 +438,7 @@ fn copy_handles_truncated_and_repaged_responses() {
     let refused = target
         .stream(&["copy", &url(&target, "logs/a"), &format!("{other}/v1/stream/a")])
         .refused(6);
-    assert!(refused.contains("cluster version 5"), "{refused}");
+    assert!(refused.contains("the target must be Weir"), "{refused}");
 }
 
 #[test]
