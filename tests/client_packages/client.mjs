@@ -99,16 +99,14 @@ await describe("the client", () => {
     await assert.rejects(new Weir({ nodes: `http://127.0.0.1:${port}` }).append(name, [1]), { type: "redirected" })
   })
 
-  test("a node of an earlier release gives no wrong result", async () => {
-    async function older(...request) {
+  test("a follower guesses no format if a proxy has dropped Weir's headers", async () => {
+    async function dropping(...request) {
       const response = await fetch(...request)
       const headers = [...response.headers].filter(([name]) => !name.startsWith("weir-"))
       return new Response(response.body, { status: response.status, headers })
     }
-    const client = new Weir({ nodes, token, fetch: older })
     const { name } = await created(["1234"], { contentType: "text/plain", closed: true })
-    assert.deepEqual(await collect(client.follow(name)), ["1234"])
-    await assert.rejects(client.create(newName(), { writerTimeoutSeconds: 60 }), { type: "unsupported-feature" })
+    await assert.rejects(collect(new Weir({ nodes, token, fetch: dropping }).follow(name)), { type: "unknown" })
   })
 
   test("a follower from now gets all of a stream that it has waited for", async () => {

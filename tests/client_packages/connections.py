@@ -102,7 +102,7 @@ class Connections(UnhurriedCase):
                 exchange.stay_silent()
 
             if exchange.command != "HEAD":
-                events = {"content-type": "text/event-stream"}
+                events = {"content-type": "text/event-stream", "weir-content-type": "application/json"}
                 exchange.respond(200, NDJSON if exchange.items else events, chunks())
 
         self.gateway.rule = fall_silent

@@ -162,15 +162,6 @@ await describe("events", () => {
   }
   for (const stranger of strangers) test(`${stranger.name} is no word of Weir's`, () => checkStranger(stranger))
 
-  test("an earlier release names a missing stream only in a body", async () => {
-    async function fetch(url, init) {
-      const response = await weir.fetch(url, init)
-      const headers = [...response.headers].filter(([name]) => name !== "weir-problem")
-      return new Response(init.method === "HEAD" ? null : response.body, { status: response.status, headers })
-    }
-    assert.equal(await new Weir({ nodes, token, fetch }).head(newName()), undefined)
-  })
-
   test("with onUnstored, onEnd gets a reply that an outage has cut off", async () => {
     const [{ client, cut }, saved] = [breakable(), []]
     await client.replies.begin(newName(), model(cut, 1, hang), { ...PATIENT, onUnstored() {}, onError() {}, onEnd: (reply) => saved.push(reply) })

@@ -50,7 +50,7 @@ async function assertStored(writers, messages) {
 
 const page = (status, headers) => () => new Response("<html></html>", { status, headers })
 const WITHOUT_ROUTE = {
-  "an older node": () => Response.json({ type: "urn:weir:problem:unknown-path" }, { status: 404, headers: { "content-type": "application/problem+json" } }),
+  "a rewritten path": () => Response.json({ type: "urn:weir:problem:unknown-path" }, { status: 404, headers: { "content-type": "application/problem+json" } }),
   ...Object.fromEntries([200, 401, 403, 404, 405, 413, 502, 503].map((status) => [`a proxy's ${status}`, page(status)])),
   "a redirect": page(302, { location: "/login" }),
   "a CORS failure": () => Promise.reject(new TypeError("Failed to fetch")),
@@ -328,10 +328,10 @@ await describe("the sender", () => {
     }
   })
 
-  test("an older node does not keep a client from the route of the next", async () => {
+  test("a node without the route does not keep a client from the route of the next", async () => {
     let isDown = false
     const { client, bulks } = observed(({ url, items }) => {
-      if (url.startsWith(nodes[0]) && (isDown || items)) return WITHOUT_ROUTE[isDown ? "a CORS failure" : "an older node"]()
+      if (url.startsWith(nodes[0]) && (isDown || items)) return WITHOUT_ROUTE[isDown ? "a CORS failure" : "a rewritten path"]()
     })
     const writers = await open(client, 1)
     await writeAll(writers, 1)
@@ -345,7 +345,7 @@ await describe("the sender", () => {
     test(`single appends have a bounded rate, and do not wait for each other (shareRequests: ${shareRequests})`, async () => {
       const { promise: released, resolve: release } = withResolvers()
       async function holdsAppends({ items, init }) {
-        if (items) return WITHOUT_ROUTE["an older node"]()
+        if (items) return WITHOUT_ROUTE["a rewritten path"]()
         if (singles.length === 500) release()
         if (init.method === "POST") await released
         return acceptAll({ init })
@@ -437,7 +437,7 @@ await describe("the sender", () => {
       const { promise: released, resolve: release } = withResolvers()
       const { client } = observed(async ({ init, items }) => {
         if (init.method !== "PUT") await released
-        if (items && !hasRoute) return WITHOUT_ROUTE["an older node"]()
+        if (items && !hasRoute) return WITHOUT_ROUTE["a rewritten path"]()
       })
       const [writer] = await open(client, 1, { writerTimeoutSeconds: abandoned ? 3 : 600 })
       if (!isIdle) writer.append(1)

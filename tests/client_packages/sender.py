@@ -15,10 +15,10 @@ from weir_client._connection import Progress
 from weir_client._rounds import Round, Rounds
 from weir_kit import wait_until
 
-# What an older node or a proxy may do with a bulk request.
+# What a proxy may do with a bulk request.
 WITHOUT_ROUTE = {
-    "older node": lambda exchange: exchange.refuse(404, "unknown-path"),
-    "older node with a login": lambda exchange: exchange.refuse(401, "login-needed"),
+    "rewritten path": lambda exchange: exchange.refuse(404, "unknown-path"),
+    "rewritten path with a login": lambda exchange: exchange.refuse(401, "login-needed"),
     "low limit": lambda exchange: exchange.refuse(413, "body-too-large"),
     "redirect": lambda exchange: exchange.respond(302, {"location": "/login"}),
     "page": lambda exchange: exchange.respond(200, {"content-type": "text/html"}, [b"<html>"]),

@@ -14,7 +14,7 @@ import httpx
 
 from ._credential import Credential, Secret
 from ._direct import DirectResponse
-from ._errors import WeirError, parse_problem, type_of_status
+from ._errors import TYPE_OF_STATUS, WeirError, parse_problem
 from ._nodes import Detour, Nodes
 from ._pool import PoolingClient
 from ._repeat import (
@@ -306,7 +306,7 @@ def refused(what: str, response: httpx.Response, is_write: bool, progress: Progr
         return WeirError(f"{what} is redirected: set nodes to URLs that do not redirect", "redirected", response)
     named, detail = parse_problem(response)
     progress.is_outcome_unknown |= is_write and leaves_outcome_unknown(response.status_code, named)
-    type = named or type_of_status(response)
+    type = named or TYPE_OF_STATUS.get(response.status_code, "unknown")
     message = f"{what}: {response.status_code} {type}: {detail}".removesuffix(": ")
     return WeirError(message, type, response, is_outcome_unknown=progress.is_outcome_unknown)
 

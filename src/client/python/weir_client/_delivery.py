@@ -29,7 +29,7 @@ Results = httpx.Response | DirectResponse
 
 
 class Route:
-    """Whether bulk requests reach one node. An older one lacks the route, and a proxy may do anything with it."""
+    """Whether bulk requests reach one node. A proxy may do anything with them."""
 
     def __init__(self) -> None:
         self.works = True

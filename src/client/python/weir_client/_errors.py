@@ -13,13 +13,10 @@ PROBLEM_TYPE = "application/problem+json"
 PROBLEM_HEADER = "weir-problem"
 PROBLEM_PREFIX = "urn:weir:problem:"
 
-# The type of a response without a problem in its body: one to HEAD, or a proxy's.
+# The type of a response that names no problem, such as a proxy's. Only Weir's own word counts for the state of a stream.
 TYPE_OF_STATUS = {
     401: "login-needed",
     403: "forbidden",
-    404: "stream-not-found",
-    410: "stream-gone",
-    412: "incarnation-mismatch",
     429: "overloaded",
     **dict.fromkeys(GATEWAY_ERRORS, "unavailable"),
 }
@@ -115,14 +112,6 @@ def as_restart(error: WeirError, name: str) -> WeirError:
     if error.type in ("incarnation-mismatch", "offset-beyond-tail"):
         return restart_error(name, "replaced", error.type)
     return error
-
-
-def type_of_status(response: httpx.Response) -> str:
-    type = TYPE_OF_STATUS.get(response.status_code, "unknown")
-    # A proxy that has lost its route says nothing about the stream, and nor does another API's problem.
-    may_be_of_weir = is_problem(response.headers) and not response.content
-    is_about_stream = type in MISSING or type == "incarnation-mismatch"
-    return "unknown" if is_about_stream and not may_be_of_weir else type
 
 
 def parse_problem(response: httpx.Response) -> tuple[str | None, str]:

@@ -13,7 +13,7 @@ from typing import Any
 
 import httpx
 
-from ._connection import Call, Connection, checked, log
+from ._connection import Connection, checked, log
 from ._credential import Credential, Secret
 from ._errors import (
     MISSING,
@@ -179,14 +179,10 @@ async def read_live(
     response = await connection.call(call)
     node = connection.nodes.current
     try:
-        if not response.headers.get("content-type", "").startswith("text/event-stream"):
-            raise WeirError(f"the response for {name} is not an event stream: check that the URL points to Weir")
-        check_start(name, start.get("offset", "-1"), response.headers)
         content_type = response.headers.get("weir-content-type")
-        # Nodes of an earlier release do not name it.
-        if content_type is None:
-            head = await connection.call(Call("HEAD", call.path, headers=call.headers, link=link))
-            content_type = head.headers["content-type"]
+        if content_type is None or not response.headers.get("content-type", "").startswith("text/event-stream"):
+            raise WeirError(f"the response for {name} is not Weir's event stream: check that the URL points to Weir")
+        check_start(name, start.get("offset", "-1"), response.headers)
         format = format_of(content_type)
         parser = EventParser()
         messages: list[Any] = []

@@ -10,7 +10,7 @@ from urllib.parse import quote
 import httpx
 
 from ._connection import Call, Connection, Fields, checked
-from ._errors import MISSING, PROBLEM_HEADER, WeirError, as_restart, is_problem, restart_error
+from ._errors import MISSING, WeirError, as_restart, restart_error
 from ._messages import JSON_TYPE, body_of, decode, format_of
 
 # An offset that only this package knows. Unlike `-1`, it is refused once the stream has lost its beginning.
@@ -60,7 +60,7 @@ class CreateOptions(TypedDict, total=False):
     writer_timeout_seconds: int
     """Closes the stream after this long without an append. A writer keeps it open."""
     start_timeout_seconds: int
-    """Gives the first writer this long to begin, before the writer timeout applies. It needs cluster version 9."""
+    """Gives the first writer this long to begin, before the writer timeout applies."""
     retain_bytes: int
     retain_seconds: int
     forked_from: str
@@ -166,12 +166,7 @@ async def put(connection: Connection, name: str, options: CreateOptions) -> http
         "stream-fork-offset": options.get("fork_offset"),
         "stream-closed": options.get("closed"),
     }
-    response = await connection.call(Call("PUT", stream_path(name), headers=headers, body=body))
-    for header in ("weir-writer-timeout", "weir-start-timeout"):
-        if headers[header] is not None and header not in response.headers:
-            message = f"{name} exists, but the header {header} was ignored: upgrade all nodes first"
-            raise WeirError(message, "unsupported-feature")
-    return response
+    return await connection.call(Call("PUT", stream_path(name), headers=headers, body=body))
 
 
 async def append(connection: Connection, name: str, messages: Sequence[object], options: AppendOptions) -> Position:
@@ -205,22 +200,7 @@ async def trim(connection: Connection, name: str, before: str, conditions: Condi
 async def require_head(connection: Connection, name: str, incarnation: str | None = None) -> StreamInfo:
     """Fails if the stream is missing, or is another incarnation."""
     call = Call("HEAD", stream_path(name), headers={"stream-incarnation": incarnation})
-    try:
-        return info_of((await connection.call(call)).headers)
-    except WeirError as error:
-        if error.type in MISSING and PROBLEM_HEADER not in error.headers:
-            await require_weir(connection, name)
-        raise
-
-
-async def require_weir(connection: Connection, name: str) -> None:
-    """Earlier releases name a problem only in its body. Without that, their response to HEAD looks like another API's."""
-    try:
-        tail_of((await connection.call(Call("GET", stream_path(name), {"offset": "now"}))).headers)
-    except WeirError as error:
-        # A client that may not read gets a refusal.
-        if error.type not in MISSING and not (error.status in (401, 403) and is_problem(error.headers)):
-            raise
+    return info_of((await connection.call(call)).headers)
 
 
 def require_acknowledgement(response: httpx.Response) -> None:

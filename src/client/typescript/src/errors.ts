@@ -2,16 +2,13 @@ import { isWorthRepeating } from "./repeat.ts"
 
 export const PROBLEM_TYPE = "application/problem+json"
 /** Has the type of a problem whose body is left out, as in a response to HEAD. */
-export const PROBLEM_HEADER = "weir-problem"
+const PROBLEM_HEADER = "weir-problem"
 const PROBLEM_PREFIX = "urn:weir:problem:"
 
-/** The type of a response without a problem in its body: one to HEAD, or a proxy's. */
+/** The type of a response that names no problem, such as a proxy's. Only Weir's own word counts for the state of a stream. */
 const TYPE_OF_STATUS: Record<number, string> = {
   401: "login-needed",
   403: "forbidden",
-  404: "stream-not-found",
-  410: "stream-gone",
-  412: "incarnation-mismatch",
   429: "overloaded",
   502: "unavailable",
   503: "unavailable",
@@ -101,19 +98,11 @@ export function isProblem(headers: Headers): boolean {
   return Boolean(headers.get("content-type")?.startsWith(PROBLEM_TYPE))
 }
 
-function typeOfStatus({ status, headers }: ResponseHead, { detail }: Problem): string {
-  const type = TYPE_OF_STATUS[status] ?? "unknown"
-  // A proxy that has lost its route says nothing about the stream, and nor does another API's problem.
-  const mayBeOfWeir = isProblem(headers) && !detail
-  const isAboutStream = MISSING.includes(type) || type === "incarnation-mismatch"
-  return isAboutStream && !mayBeOfWeir ? "unknown" : type
-}
-
 export function errorOf(response: ResponseHead, problem: Problem, what: string, isOutcomeUnknown: boolean): WeirError {
   const { status, headers } = response
   // A browser hides the status of a redirect.
   if (status < 400) return new WeirError("redirected", `${what} is redirected: set nodes to URLs that do not redirect`, { status, headers })
-  const type = problem.type ?? headers.get(PROBLEM_HEADER) ?? typeOfStatus(response, problem)
+  const type = problem.type ?? headers.get(PROBLEM_HEADER) ?? TYPE_OF_STATUS[status] ?? "unknown"
   const message = `${what}: ${status} ${type}${problem.detail ? `: ${problem.detail}` : ""}`
   return new WeirError(type, message, { status, headers, isOutcomeUnknown })
 }

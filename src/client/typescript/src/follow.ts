@@ -153,14 +153,12 @@ async function* readLive<T>(
   const response = await connection.call({ method: "GET", path, headers, link, signal, isStreamed: true, init: UNCACHED })
   const reader = response.body?.getReader()
   try {
-    if (!reader || !isEventStream(response)) {
-      throw new WeirError("unknown", `the response for ${name} is not an event stream: check that the URL points to Weir`)
+    const contentType = response.headers.get("weir-content-type")
+    if (!reader || !contentType || !isEventStream(response)) {
+      throw new WeirError("unknown", `the response for ${name} is not Weir's event stream: check that the URL points to Weir`)
     }
     checkStart(name, offset, response.headers)
-    // Nodes of an earlier release do not name the type.
-    const named = response.headers.get("weir-content-type")
-    const head = () => connection.call({ method: "HEAD", path: streamPath(name), headers, link, signal })
-    const format = formatOf(named ?? (await head()).headers.get("content-type"))
+    const format = formatOf(contentType)
     let messages: T[] = []
     for await (const { event, data } of eventsOf(reader)) {
       if (event === "data") {

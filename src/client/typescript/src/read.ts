@@ -1,6 +1,6 @@
 // Reads that do not wait for new messages.
 import type { Connection } from "./connection.ts"
-import { hasType, isMissing, isProblem, PROBLEM_HEADER, RestartError, WeirError } from "./errors.ts"
+import { hasType, isMissing, RestartError, WeirError } from "./errors.ts"
 import { decode, formatOf } from "./messages.ts"
 import { defined, streamPath } from "./names.ts"
 import type { Position } from "./write.ts"
@@ -94,23 +94,7 @@ export async function requireHead(
   { incarnation, signal }: { incarnation?: string; signal?: AbortSignal },
 ): Promise<StreamInfo> {
   const headers = defined({ "stream-incarnation": incarnation })
-  try {
-    return infoOf((await connection.call({ method: "HEAD", path: streamPath(name), headers, signal })).headers)
-  } catch (error) {
-    if (isMissing(error) && !error.headers.has(PROBLEM_HEADER)) await requireWeir(connection, name, signal)
-    throw error
-  }
-}
-
-/** Earlier releases name a problem only in its body. Without that, their response to HEAD looks like another API's. */
-async function requireWeir(connection: Connection, name: string, signal: AbortSignal | undefined): Promise<void> {
-  try {
-    positionOf((await get(connection, name, streamPath(name, { offset: "now" }), { signal })).headers)
-  } catch (error) {
-    // A client that may not read gets a refusal.
-    const isRefusal = error instanceof WeirError && [401, 403].includes(error.status) && isProblem(error.headers)
-    if (!isMissing(error) && !isRefusal) throw error
-  }
+  return infoOf((await connection.call({ method: "HEAD", path: streamPath(name), headers, signal })).headers)
 }
 
 export async function head(connection: Connection, name: string, signal?: AbortSignal): Promise<StreamInfo | undefined> {

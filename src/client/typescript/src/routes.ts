@@ -1,4 +1,4 @@
-// Keeps track of the nodes that bulk requests reach. An older node lacks the route, and a proxy may do anything with it.
+// Keeps track of the nodes that bulk requests reach. A proxy may do anything with them.
 import { bulkCall, encodeItem, Template } from "./bulk.ts"
 import type { Connection } from "./connection.ts"
 import { Progress } from "./repeat.ts"

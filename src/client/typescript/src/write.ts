@@ -27,7 +27,7 @@ export interface CreateOptions<T = unknown> {
   expiresAt?: Date
   /** Closes the stream after this long without an append. A `Writer` keeps it open. */
   writerTimeoutSeconds?: number
-  /** Gives the first writer this long to begin, before the writer timeout applies. It needs cluster version 9. */
+  /** Gives the first writer this long to begin, before the writer timeout applies. */
   startTimeoutSeconds?: number
   retainBytes?: number
   retainSeconds?: number
@@ -84,10 +84,7 @@ export async function put(connection: Connection, name: string, options: CreateO
     "stream-fork-offset": fork?.offset,
     "stream-closed": options.closed,
   })
-  const response = await connection.call({ method: "PUT", path: streamPath(name), headers, body, signal })
-  const ignored = ["weir-writer-timeout", "weir-start-timeout"].find((header) => header in headers && !response.headers.has(header))
-  if (ignored) throw new WeirError("unsupported-feature", `${name} exists, but the header ${ignored} was ignored: upgrade all nodes first`)
-  return response
+  return connection.call({ method: "PUT", path: streamPath(name), headers, body, signal })
 }
 
 export async function append(

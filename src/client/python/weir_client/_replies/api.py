@@ -44,7 +44,7 @@ class AsyncReplies:
         return await begin(self._backend, name, partial(start_model, generate), options)
 
     async def reserve(self, name: str, **options: Unpack[ReserveReplyOptions]) -> None:
-        """Creates a reply that a worker will `write`, so that pages can wait for it and stop it meanwhile. It needs cluster version 9."""
+        """Creates a reply that a worker will `write`, so that pages can wait for it and stop it meanwhile."""
         options = checked(options, ReserveReplyOptions)
         lifetime = ClaimOptions(
             name=name,

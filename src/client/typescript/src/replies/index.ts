@@ -37,7 +37,7 @@ export class Replies {
     return response
   }
 
-  /** Creates a reply that a worker will `write`, so that pages can wait for it and stop it meanwhile. It needs cluster version 9. */
+  /** Creates a reply that a worker will `write`, so that pages can wait for it and stop it meanwhile. */
   async reserve(name: string, options: ReserveReplyOptions = {}): Promise<void> {
     await forPage(reserve(this.#weir, name, checked(options)))
   }
