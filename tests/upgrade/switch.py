@@ -58,7 +58,8 @@ class Trial:
         """The end of a case, with all nodes running."""
         settle(self.nodes)
         self.comparer.ask("stored still", self.nodes)
-        compare_replicas(self.nodes[0])
+        if self.recording.nodes > 1:
+            compare_replicas(self.nodes[0])
         require_switched(self.nodes[0])
 
 
