@@ -17,7 +17,6 @@
 //! | `governor` | whether memory is short, and the pools that depend on that |
 //! | `shortage_log` | tells the operator when and why it is short |
 //! | `compute` | runs heavy work on a few threads of its own |
-//! | `compat` | takes clients and memory through the released traits |
 //!
 //! Invariants:
 //! - Whatever one client holds, another one can make the largest reservation, and the rest can make small ones.
@@ -25,7 +24,6 @@
 //! - A pool is locked before an account, and before the list of accounts.
 
 mod account;
-pub mod compat;
 mod compute;
 mod governor;
 mod held;

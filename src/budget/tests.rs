@@ -190,28 +190,6 @@ async fn earlier_result_does_not_block_the_read_that_follows_it() {
 }
 
 #[tokio::test]
-async fn client_and_memory_pass_through_a_wrapper() {
-    let pool = Pool::new(Kind::Working, 100, 0);
-    let read = async || {
-        let client = compat::begin_call();
-        let memory = pool.reserve(&client, 100).await;
-        Ok::<_, OverBudget>(compat::keep(Held::new(client, memory, 100)))
-    };
-    let wrapper = async {
-        read().await?;
-        read().await
-    };
-    let client = Client::named("a");
-    let result = compat::serve_held(&client, wrapper).now_or_never().unwrap().unwrap();
-    assert_eq!(result.value, client);
-    assert_eq!(pool.free(), 0);
-    drop(result);
-    assert_eq!(pool.free(), 100);
-    assert_eq!(&read().await.unwrap(), Client::node());
-    assert_eq!(pool.free(), 100);
-}
-
-#[tokio::test]
 async fn client_beyond_its_share_holds_up_no_other() {
     let pool = Pool::new(Kind::Bodies, 80, 0);
     let reserve = |name, amount| Box::pin(wait_for(&pool, name, amount));

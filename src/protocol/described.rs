@@ -2,9 +2,9 @@
 
 use std::ops::{Deref, DerefMut};
 
-use crate::{Offset, Window, Windowed};
+use crate::{Offset, Window};
 
-/// A result with the stream's window and snapshot. It extends [`Windowed`], which is released and cannot get new fields.
+/// A result with the stream's window and snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Described<T> {
@@ -39,18 +39,6 @@ impl<T> Described<T> {
             is_abandoned: self.is_abandoned,
             ..Described::new(value, self.window, self.snapshot)
         }
-    }
-}
-
-impl<T> From<Windowed<T>> for Described<T> {
-    fn from(Windowed { value, window }: Windowed<T>) -> Self {
-        Self::new(value, window, None)
-    }
-}
-
-impl<T> From<Described<T>> for Windowed<T> {
-    fn from(Described { value, window, .. }: Described<T>) -> Self {
-        Self { value, window }
     }
 }
 

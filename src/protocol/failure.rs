@@ -6,8 +6,10 @@ use thiserror::Error;
 
 use crate::content_type::ContentType;
 use crate::feature::Feature;
+use crate::json::JsonError;
 use crate::offset::Offset;
 use crate::reason::{FaultReason, Mismatch};
+use crate::validity::InvalidWrite;
 
 /// Errors of every operation, independent of its input.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -75,16 +77,13 @@ pub enum StreamFault {
         /// What it counts: `bytes` or `streams`.
         unit: &'static str,
     },
-    /// The request needs something that the server lacks. Nothing was done.
-    #[error("{}", .0.text())]
+    /// The request is not valid, or needs something that the server lacks. Nothing was done, and a retry does not help.
+    #[error(transparent)]
     Unsupported(Lack),
     /// A scan has reached [`crate::usage::MAX_SCANNED_STREAMS`]. A retry does not help.
-    #[error("{TOO_MANY_STREAMS}")]
+    #[error("this request would have to read more than 100,000 streams: choose a longer prefix")]
     TooManyStreams,
 }
-
-pub(crate) const TOO_MANY_STREAMS: &str =
-    "this request would have to read more than 100,000 streams: choose a longer prefix";
 
 /// What a limit of a client counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,25 +98,28 @@ pub enum ClientLimit {
     LiveReads,
 }
 
-/// What a server lacks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What a server or a request lacks.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Lack {
     /// The cluster version that has this feature.
+    #[error("{}", .0.refusal())]
     Feature(Feature),
     /// The version of the rules that has a command.
+    #[error("this command needs a newer version of the store's rules")]
     Rules,
-    /// What another program has told an adapter.
-    Other(&'static str),
+    /// A store that wakes its readers.
+    #[error("this store wakes no readers: get it from Location::open, or wrap it in Notifying")]
+    Notifications,
+    /// A valid write. Only the library reports this, as the front end refuses such a request itself.
+    #[error(transparent)]
+    Validity(InvalidWrite),
 }
 
-impl Lack {
-    /// What a client is told.
-    #[must_use]
-    pub const fn text(self) -> &'static str {
-        match self {
-            Self::Feature(feature) => feature.refusal(),
-            Self::Rules => "this command needs a newer version of the store's rules",
-            Self::Other(text) => text,
+impl From<InvalidWrite> for StreamFault {
+    fn from(invalid: InvalidWrite) -> Self {
+        match invalid {
+            InvalidWrite::Json(JsonError::TooLarge) => Self::TooLarge,
+            other => Self::Unsupported(Lack::Validity(other)),
         }
     }
 }

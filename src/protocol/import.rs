@@ -1,18 +1,12 @@
 //! Imports: writes of any size, which arrive in parts and become visible all at once.
 
-use crate::reason::Mismatch;
-use crate::{ContentType, CreateError, Fault, Incarnation, Lifetime, Offset, Payload, Retention};
+use crate::{ContentType, Incarnation, Lifetime, Offset, Payload, Retention};
 
 /// The URL path below which a stream's name takes the parts of an import.
 pub const IMPORT_ROOT: &str = "/v1/import";
 
 /// The longest id of an import, in bytes.
 pub const MAX_ID_BYTES: usize = 128;
-
-/// Refuses an import into a stream whose writers number their appends. They could resend what it adds, and that would count as new.
-pub const HAS_SEQUENCE_NUMBERS: CreateError = CreateError::ConfigMismatch(Mismatch::SequenceNumbers.text());
-
-pub(crate) const UNSUPPORTED: Fault = Fault::Unsupported("this server does not support imports");
 
 /// One request of an import. Each part describes the whole import, so that any repetition can continue it.
 #[derive(Debug, Clone)]

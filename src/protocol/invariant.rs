@@ -9,9 +9,6 @@ use thiserror::Error;
 /// Whether the costly checks run. They do in the tests and in the simulation.
 pub const IS_THOROUGH: bool = cfg!(debug_assertions);
 
-/// How the text of every violation begins.
-const PREFIX: &str = "invariant violated: ";
-
 /// Something that must stay true.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Invariant(&'static str);
@@ -59,7 +56,7 @@ impl Invariant {
 
 /// A change was refused, because it would have broken an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{PREFIX}{0}")]
+#[error("invariant violated: {0}")]
 pub struct Violation(String);
 
 impl Violation {
@@ -67,13 +64,6 @@ impl Violation {
     #[must_use]
     pub fn behind(error: &io::Error) -> Option<Self> {
         error.get_ref()?.downcast_ref().cloned()
-    }
-
-    /// The violation in a text that its `Display` has written, for a released error that can carry nothing else.
-    #[must_use]
-    pub fn decode(text: &str) -> Option<Self> {
-        let (_, rest) = text.split_once(PREFIX)?;
-        Some(Self(rest.to_owned()))
     }
 }
 

@@ -32,7 +32,6 @@
 //! | `sse` | Server-Sent Events framing (section 5.8) |
 //! | `time` | Timestamps, durations as text, and the trait [`Clock`] |
 //! | `headers` | The protocol's header names |
-//! | `compat/` | released items that the product itself does not use, such as the trait [`Streams`] and its errors |
 //!
 //! `tests/` has one file of property tests and examples per module.
 //!
@@ -43,7 +42,6 @@
 
 #[doc(hidden)]
 pub mod api;
-mod compat;
 pub mod content_type;
 pub mod cursor;
 pub mod described;
@@ -80,10 +78,8 @@ pub mod usage;
 #[doc(hidden)]
 pub mod validity;
 
-pub use compat::error;
 pub use content_type::ContentType;
 pub use described::Described;
-pub use error::{AppendError, AsFault, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, TrimError};
 pub use etag::{ETag, Incarnation, Reach};
 #[doc(hidden)]
 pub use failure::{
@@ -102,7 +98,7 @@ pub use operation::{
 pub use payload::Payload;
 pub use precondition::{Precondition, Unmet, WriteError, WriteResult, Written};
 pub use producer::{ProducerAck, ProducerHeaders};
-pub use retention::{Retention, Window, Windowed};
+pub use retention::{Retention, Window};
 pub use stream_seq::StreamSeq;
-pub use streams::{Streams, TailEvent, TailWatch};
+pub use streams::{TailEvent, TailWatch};
 pub use time::{Clock, Timestamp};

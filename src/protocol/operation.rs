@@ -1,4 +1,4 @@
-//! Requests and results of all operations. Their errors are in [`crate::error`].
+//! Requests and results of all operations. Their errors are in [`crate::failure`].
 
 use bytes::Bytes;
 

@@ -1,7 +1,7 @@
 //! Why a request cannot be served now, and in what a stream differs. This module is internal to Weir's crates.
 //!
-//! All code branches on these types. Their texts are for clients, and for the two places that can carry nothing else: the codec
-//! between nodes, and the released errors. A text that replicas store must never change.
+//! All code branches on these types. Their texts are for clients, and for the codec between nodes, which carries
+//! nothing else. A text that replicas store must never change.
 
 macro_rules! with_texts {
     ($(#[$doc:meta])+ $name:ident { $($(#[$variant_doc:meta])+ $variant:ident = $text:literal,)+ }) => {
@@ -9,12 +9,10 @@ macro_rules! with_texts {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum $name {
             $($(#[$variant_doc])+ $variant,)+
-            /// What another program has given to an adapter, or a later release has sent.
-            Other(&'static str),
-        }
+            }
 
         impl $name {
-            /// Every variant with a text of its own.
+            /// Every variant.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
             /// What a client is told.
@@ -22,7 +20,6 @@ macro_rules! with_texts {
             pub const fn text(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)+
-                    Self::Other(text) => text,
                 }
             }
 
@@ -160,7 +157,7 @@ with_texts! {
 }
 
 with_texts! {
-    /// In what an existing stream differs from the one that a create or an import describes. Replicas store all of these.
+    /// In what an existing stream differs from the one that a create or an import describes. Replicas store these texts.
     Mismatch {
         /// Its media type.
         ContentType = "content type",
@@ -178,5 +175,7 @@ with_texts! {
         UnfinishedImport = "unfinished import",
         /// It has producers or a `Stream-Seq`, which an import cannot continue.
         SequenceNumbers = "sequence numbers",
+        /// Something that a later release has named.
+        Unknown = "configuration",
     }
 }

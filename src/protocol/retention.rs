@@ -1,7 +1,5 @@
 //! Trims, and the limits that cause them (protocol section 4, "Retention").
 
-use std::ops::{Deref, DerefMut};
-
 use crate::offset::Offset;
 
 /// How much of a stream is kept. A message is dropped once it is beyond either limit. The default keeps everything.
@@ -28,37 +26,4 @@ pub struct Window {
     pub earliest: Offset,
     /// The limits in force.
     pub retention: Retention,
-}
-
-/// The result of an operation on a stream, with the stream's window at the same moment.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Windowed<T> {
-    /// The operation's result.
-    pub value: T,
-    /// The stream's window.
-    pub window: Window,
-}
-
-impl<T> Windowed<T> {
-    /// A result from a stream that is never trimmed.
-    pub fn whole(value: T) -> Self {
-        Self {
-            value,
-            window: Window::default(),
-        }
-    }
-}
-
-impl<T> Deref for Windowed<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.value
-    }
-}
-
-impl<T> DerefMut for Windowed<T> {
-    fn deref_mut(&mut self) -> &mut T {
-        &mut self.value
-    }
 }

@@ -1,6 +1,5 @@
 //! The options of a write.
 
-pub use crate::compat::service::StreamService;
 use crate::{Precondition, Retention};
 
 /// Weir's extensions of a write. The default has none. A new extension is a new field, not a new method.

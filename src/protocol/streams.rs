@@ -2,7 +2,6 @@
 
 use async_trait::async_trait;
 
-pub use crate::compat::streams::Streams;
 use crate::offset::Offset;
 
 /// An event of a [`TailWatch`].

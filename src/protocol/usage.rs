@@ -1,12 +1,7 @@
 //! What the streams below a prefix store. This is Weir's own extension of the protocol.
 
-use crate::Fault;
-
 /// How many streams a list by last update, or a client's usage, may read.
 pub const MAX_SCANNED_STREAMS: u64 = 100_000;
-
-/// The refusal beyond [`MAX_SCANNED_STREAMS`].
-pub const TOO_MANY_STREAMS: Fault = Fault::Unsupported(crate::failure::TOO_MANY_STREAMS);
 
 /// The streams at and below a path.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,6 +1,8 @@
 //! What is wrong with a write, whatever is stored. The front end and the library both check this before the rules see it. This
 //! module is internal to Weir's crates.
 
+use thiserror::Error;
+
 use crate::failure::AppendFailure;
 use crate::json::{self, JsonError};
 use crate::lifetime::LifetimeError;
@@ -8,17 +10,22 @@ use crate::producer::ProducerHeadersError;
 use crate::{Append, ContentType, Create, ForkRequest, Lifetime, Offset, Payload, StreamMetadata};
 
 /// A mistake of the caller.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum InvalidWrite {
     /// An append has no message, and does not close its stream.
+    #[error("an append must have a message, unless it closes its stream")]
     Empty,
     /// A fork has a sub-offset, but no offset.
+    #[error("a fork with a sub-offset needs an offset")]
     SubOffsetWithoutOffset,
     /// See [`LifetimeError`].
+    #[error("a stream must expire before the year 10000")]
     Lifetime(LifetimeError),
     /// See [`ProducerHeadersError`].
+    #[error("a producer needs an id of 1 to 256 bytes, and numbers below 2^53")]
     Producer(ProducerHeadersError),
     /// See [`JsonError`].
+    #[error("each message of a JSON stream must be one JSON value: {0}")]
     Json(JsonError),
 }
 

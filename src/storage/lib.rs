@@ -15,7 +15,7 @@
 //! # }
 //! ```
 //!
-//! [`Location`](backends::Location) chooses the backend, and [`contract::Storage`] has all operations with their guarantees.
+//! [`Location`](backends::Location) chooses the backend, and [`Storage`] has all operations with their guarantees.
 //! `tests/example.rs` goes on to forks, producers and subscribers. The other items are for Weir's cluster, or for further backends.
 //!
 //! # Structure
@@ -25,11 +25,10 @@
 //! | layer | module | contents |
 //! |---|---|---|
 //! | 6 | `prelude` | all that a program needs |
-//! | 6 | `compat` | released items, as adapters |
 //! | 5 | `backends` | memory, file and redb |
 //! | 4 | `rules` | what each operation does, the same for every backend |
 //! | 3 | `features` | subscriptions, retention, the cold tier and splits, which the rules call |
-//! | 2 | `contract` | the trait [`contract::Storage`], and those for maintenance and replication |
+//! | 2 | `contract` | the trait [`Storage`], and those for maintenance and replication |
 //! | 2 | `overlay` | the uncommitted changes of one batch, over the store's view |
 //! | 1 | `types` | commands, records, errors, and the view of a store |
 //!
@@ -43,10 +42,7 @@
 //! Deliberately absent: async code, as callers bring their own threads. A batch returns its changes
 //! ([`command::Applied::changes`]), and the caller or [`backends::Notifying`] wakes the readers.
 
-#![cfg_attr(test, allow(deprecated, reason = "many tests go through the released trait"))]
-
 pub mod backends;
-mod compat;
 pub mod contract;
 #[doc(hidden)]
 pub mod features;
@@ -62,13 +58,7 @@ pub use backends::redb::catalog;
 pub use backends::redb::{
     ChildProgress, ChildStore, ExportVerifier, RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles,
 };
-pub use compat::extended::{ExtendedBatch, ExtendedOp};
-pub use compat::op::{Applied, Batch, Command, Op, Outcome};
-#[allow(deprecated, reason = "it is released")]
-pub use compat::storage::Storage;
-pub use compat::texts::{BEING_IMPORTED, LATE_FORK, UNSETTLED_END};
-pub use compat::{replica, retention, split, subscriptions, tier};
-pub use contract::{Export, Import, PendingCheckpoint, ProducerTable};
+pub use contract::{Export, Import, PendingCheckpoint, ProducerTable, Storage};
 pub use types::command::{Change, Expired, Retain};
 pub use types::damage::{Damage, RowRange, ScrubCursor, Scrubbed};
 pub use types::disk_usage::{DiskPressure, DiskUsage, Reclaimed};

@@ -2,8 +2,9 @@
 
 pub use tokio::sync::broadcast::error::RecvError;
 pub use weir_protocol::{
-    AppendError, Appended, ContentType, CreateError, CreateStreamResult, Created, DeleteError, Fault, ForkRequest,
-    HeadError, Lifetime, ListError, ListRequest, Offset, Payload, ProducerHeaders, ReadError, ReadFrom, ReadResult,
+    AppendFailure as AppendError, Appended, ContentType, CreateFailure as CreateError, CreateStreamResult, Created,
+    DeleteFailure as DeleteError, ForkRequest, HeadFailure as HeadError, Lifetime, ListRequest, Offset, Payload,
+    ProducerHeaders, ReadFailure as ReadError, ReadFrom, ReadResult, StreamFault as Fault, StreamFault as ListError,
     StreamMetadata, StreamName, StreamSeq, Timestamp,
 };
 

@@ -1,7 +1,7 @@
 //! Refusals, with the protocol's codes.
 
 use thiserror::Error;
-use weir_protocol::{Fault, StreamFault};
+use weir_protocol::StreamFault;
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $variant:ident = $number:literal $status:literal $name:literal;)+) => {
@@ -124,17 +124,11 @@ impl Refusal {
     }
 }
 
-impl From<Fault> for Refusal {
-    fn from(fault: Fault) -> Self {
-        SubscriptionFailure::Fault(fault.into()).into()
-    }
-}
-
 /// Why a create is refused while its predecessor's links are being removed. Replicas store this text.
 #[doc(hidden)]
 pub const STILL_DELETING: &str = "an earlier subscription with this id is still being deleted";
 
-/// Why an operation on a subscription fails, in Weir's own crates. A [`Refusal`] is what replicas store, and programs get.
+/// Why an operation on a subscription fails. Replicas store only a [`Refusal`].
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SubscriptionFailure {

@@ -26,7 +26,6 @@
 //! | `error` | refusals, with the protocol's codes |
 //! | `wording` | the messages that clients get for stored refusals |
 //! | `limits` | fixed limits and intervals |
-//! | `compat` | the released trait `Subscriptions`, which the product itself does not use |
 //!
 //! Invariants:
 //! - A generation has one holder: every takeover raises it.
@@ -38,7 +37,6 @@
 pub mod api;
 mod apply;
 mod command;
-mod compat;
 mod config;
 mod duty;
 mod error;
@@ -63,7 +61,6 @@ pub use command::{
     Ack, Acknowledge, Action, Claim, Command, Create, Deliver, Delivery, Fence, Match, Nothing, Notify, Refused, Reply,
     Response, Rewatch, StreamPositions, Unlink, Update, Watched, Watching,
 };
-pub use compat::Subscriptions;
 pub use config::{Config, Reach};
 pub use duty::{Due, Duties};
 pub use error::{Code, Refusal};
@@ -85,15 +82,6 @@ pub use state::{Answer, Condition, Linked, Owner, Pending, Subscription, Wake};
 pub use target::{Networks, Target, is_public};
 pub use token::{Claims, TokenKey, WakeToken};
 pub use watch::{Notification, Notifications, Page, Pattern, StreamPosition, Watcher};
-
-/// The former name of [`StreamPosition`].
-pub type Seen = StreamPosition;
-/// The former name of [`StreamPositions`].
-pub type SeenStreams = StreamPositions;
-/// The former name of [`Notification`].
-pub type Note = Notification;
-/// The former name of [`Notifications`].
-pub type Notes = Notifications;
 
 /// Begins the id of the producer with which a subscription appends to its wake stream. Its number follows, in 16
 /// hexadecimal digits.

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::broadcast;
+use weir_protocol::failure::Lack;
 use weir_protocol::{
-    Described, Fault, HasFault, HeadFailure, ListPage, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamFault,
+    Described, HasFault, HeadFailure, ListPage, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamFault,
     StreamMetadata, StreamName,
 };
 
-use crate::contract::{Maintenance, Queries, Replication, Storage, WAKES_NOBODY};
+use crate::contract::{Maintenance, Queries, Replication, Storage};
 use crate::features::retention::usage::usage;
 use crate::features::tier::read::WithBlocks;
 use crate::rules;
@@ -50,8 +51,8 @@ pub trait Backend: Maintenance + Send + Sync + 'static {
     }
 
     #[doc(hidden)]
-    fn subscribe_to(&self, _name: &StreamName, _now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
-        Err(WAKES_NOBODY)
+    fn subscribe_to(&self, _name: &StreamName, _now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault> {
+        Err(StreamFault::Unsupported(Lack::Notifications))
     }
 
     /// See [`Queries::streams_in_memory_bytes`].
@@ -81,7 +82,7 @@ impl<B: Backend> Storage for B {
         self.commit(batch)
     }
 
-    fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
+    fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault> {
         self.subscribe_to(name, now)
     }
 }

@@ -232,9 +232,9 @@ mod tests {
     use weir_subscription::{Action, Code, Command, Create, MAX_SUBSCRIPTIONS, Nothing};
 
     use super::*;
-    use crate::compat::op::{Op, Outcome};
-    use crate::compat::storage::Storage as _;
+    use crate::contract::{Maintenance as _, Queries as _, Storage as _};
     use crate::features::subscriptions::key::EntryKey;
+    use crate::types::command::{self};
     use crate::types::entry::encode;
 
     fn run(storage: &MemoryStorage, key: &str, action: Action) -> Option<Code> {
@@ -244,8 +244,8 @@ mod tests {
             ..Command::default()
         };
         let at = Timestamp::from_millis(1).into();
-        match storage.apply_one(Op::Subscription(command), at) {
-            Ok(Outcome::Subscription(reply)) => reply.into_result().err().map(|refusal| refusal.code),
+        match storage.apply(Batch::of([command], at)).unwrap().replies.remove(0) {
+            command::Reply::Subscription(reply) => reply.into_result().err().map(|refusal| refusal.code),
             other => panic!("{other:?}"),
         }
     }
@@ -257,7 +257,7 @@ mod tests {
         let at = Timestamp::from_millis(1).into();
         for (version, id) in [(3, "old"), (4, "new")] {
             let rules = RulesVersion::new(version).unwrap();
-            storage.apply_one(Op::Upgrade(rules), at).unwrap();
+            storage.apply(Batch::of([command::Upgrade::new(rules)], at)).unwrap();
             assert_eq!(run(&storage, id, create()), None);
             if version == 3 {
                 let key = |id: &str, stream: &str| EntryKey::ActiveLink { id, stream }.encode();

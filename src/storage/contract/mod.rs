@@ -27,5 +27,3 @@ pub use self::replication::PendingCheckpoint;
 #[doc(hidden)]
 pub use self::replication::{Caches, RemoteForks, Replication, Space, SplitViewer, Viewer};
 pub use self::storage::Storage;
-pub(crate) use self::storage::WAKES_NOBODY;
-pub(crate) use self::writes::expire_in_steps;

@@ -5,8 +5,8 @@
 
 use weir_protocol::validity::{InvalidWrite, framed, prior_failure};
 use weir_protocol::{
-    Append, AppendError, AppendFailure, Appended, Create, CreateError, CreateFailure, CreateStreamResult, Created,
-    DeleteFailure, Fault, HeadFailure, Lifetime, StreamFault, StreamName, Timestamp, WriteResult,
+    Append, AppendFailure, Appended, Create, CreateFailure, CreateStreamResult, Created, DeleteFailure, HeadFailure,
+    Lifetime, StreamFault, StreamName, Timestamp, WriteResult,
 };
 
 use super::Storage;
@@ -26,9 +26,9 @@ pub(super) fn create(
     name: &StreamName,
     mut create: Create,
     at: Moment,
-) -> Result<Created, CreateError> {
-    create.check().map_err(Fault::from)?;
-    create.payload = framed(create.content_type.as_ref(), &create.payload).map_err(Fault::from)?;
+) -> Result<Created, CreateFailure> {
+    create.check().map_err(StreamFault::from)?;
+    create.payload = framed(create.content_type.as_ref(), &create.payload).map_err(StreamFault::from)?;
     let is_past = matches!(create.lifetime, Lifetime::ExpiresAt(deadline) if deadline <= at.settled);
     let is_blocked = |result: &Result<Created, CreateFailure>| match result {
         // The rules confirm an expired stream with the same deadline, as they allow for a wrong clock.
@@ -50,11 +50,11 @@ pub(super) fn append(
     name: &StreamName,
     mut append: Append,
     at: Moment,
-) -> Result<(Appended, u64), AppendError> {
+) -> Result<(Appended, u64), AppendFailure> {
     if let Some(producer) = &append.producer {
         producer
             .check()
-            .map_err(|error| Fault::from(InvalidWrite::Producer(error)))?;
+            .map_err(|error| StreamFault::from(InvalidWrite::Producer(error)))?;
     }
     let payload = append
         .check_content()
@@ -73,14 +73,14 @@ fn preferred_error(
     append: &Append,
     invalid: InvalidWrite,
     at: Moment,
-) -> AppendError {
+) -> AppendFailure {
     let prior = match storage.describe(name, at) {
         Ok(stream) => prior_failure(&stream, append.content_type.as_ref()),
         Err(HeadFailure::NotFound) => Some(AppendFailure::NotFound),
         Err(HeadFailure::Gone) => Some(AppendFailure::Gone),
         Err(HeadFailure::Fault(fault)) => Some(fault.into()),
     };
-    prior.map_or_else(|| Fault::from(invalid).into(), AppendError::from)
+    prior.unwrap_or_else(|| StreamFault::from(invalid).into())
 }
 
 pub(super) fn delete(storage: &(impl Storage + ?Sized), name: &StreamName, at: Moment) -> Result<(), DeleteFailure> {
@@ -152,7 +152,7 @@ fn free_space(storage: &(impl Storage + ?Sized)) {
 }
 
 /// Repeats `step`, which examines up to so many streams, until none is left. Returns how many it has removed.
-pub(crate) fn expire_in_steps(step: impl Fn(usize) -> Result<Expired, StorageError>) -> Result<usize, StorageError> {
+fn expire_in_steps(step: impl Fn(usize) -> Result<Expired, StorageError>) -> Result<usize, StorageError> {
     let mut removed = 0;
     loop {
         let expired = step(EXPIRED_PER_COMMAND)?;

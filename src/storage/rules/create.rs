@@ -1,7 +1,7 @@
 //! Creates a stream, or confirms that it exists as described (protocol section 5.1).
 
 use weir_protocol::reason::{FaultReason, Mismatch};
-use weir_protocol::validity::framed;
+
 use weir_protocol::{
     ContentType, Create, CreateFailure, CreateStreamResult, Created, Feature, Lifetime, Offset, Payload, Precondition,
     StreamName, TailEvent, Unmet, Window,
@@ -107,7 +107,7 @@ fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> R
             fork: None,
         },
     };
-    let payload = first_messages(command, &origin.content_type).map_err(Stop::Refused)?;
+    let payload = &command.request.payload;
     let room = overlay.check_room(name, payload.stored_bytes());
     room.map_err(|fault| Stop::Refused(fault.into()))?;
     let too_long = Stop::Refused(CreateFailure::TooLong);
@@ -139,16 +139,6 @@ fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> R
     let response = response(CreateStreamResult::Created, &record);
     overlay.put_stream(name, record);
     Ok(response)
-}
-
-/// The messages as the new stream stores them. Only the rules can be sure of the type that a fork inherits.
-fn first_messages(command: &command::Create, content_type: &ContentType) -> Result<Payload, CreateFailure> {
-    let payload = &command.request.payload;
-    if command.is_unframed {
-        framed(Some(content_type), payload).map_err(|_| CreateFailure::SourceTypeMismatch(content_type.clone()))
-    } else {
-        Ok(payload.clone())
-    }
 }
 
 /// Tells watchers and subscriptions of a new stream.

@@ -59,17 +59,17 @@ pub(super) fn count(overlay: &mut Overlay<'_>, record: &mut StreamRecord) -> Res
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use weir_protocol::{Append, AppendError, ContentType, Create, Lifetime, Payload, ProducerHeaders, StreamName};
+    use weir_protocol::{Append, AppendFailure, ContentType, Create, Lifetime, Payload, ProducerHeaders, StreamName};
 
     use super::*;
     use crate::backends::file::{FileOptions, FileStorage};
     use crate::backends::memory::MemoryStorage;
     use crate::backends::redb::{RedbOptions, RedbStorage};
-    use crate::compat::op::{Batch, Command, Op, Outcome};
-    use crate::compat::storage::Storage;
+    use crate::contract::{Maintenance as _, Queries as _, Storage};
+    use crate::types::command::{self, Batch, Command, Reply, Target, WriteReply};
     use crate::types::version::RulesVersion;
 
-    fn create(rules: RulesVersion) -> Vec<Op> {
+    fn create(rules: RulesVersion) -> Vec<Command> {
         let create = Create {
             content_type: Some(ContentType::parse("text/plain").unwrap()),
             lifetime: Lifetime::Forever,
@@ -77,10 +77,13 @@ mod tests {
             closed: false,
             fork: None,
         };
-        vec![Op::Upgrade(rules), Op::Create(StreamName::new("a").unwrap(), create)]
+        vec![
+            command::Upgrade::new(rules).into(),
+            command::Create::new(StreamName::new("a").unwrap(), create).into(),
+        ]
     }
 
-    fn append(producer: &str, seq: u64) -> Op {
+    fn append(producer: &str, seq: u64) -> Command {
         let append = Append {
             content_type: Some(ContentType::parse("text/plain").unwrap()),
             payload: Payload::single(Bytes::from_static(b"x")).unwrap(),
@@ -92,24 +95,16 @@ mod tests {
                 seq,
             }),
         };
-        Op::Append(StreamName::new("a").unwrap(), append)
+        command::Append::new(StreamName::new("a").unwrap(), append).into()
     }
 
-    fn apply(storage: &dyn Storage, ops: &[Op]) -> Vec<Outcome> {
-        let command = |op: &Op| Command {
-            at: weir_protocol::Timestamp::from_millis(1).into(),
-            op: op.clone(),
-        };
-        let batch = Batch {
-            commands: ops.iter().map(command).collect(),
-            applied: None,
-            durable: false,
-        };
-        storage.apply(batch).unwrap().outcomes
+    fn apply(storage: &dyn Storage, ops: &[Command]) -> Vec<Reply> {
+        let batch = Batch::of(ops.to_vec(), weir_protocol::Timestamp::from_millis(1).into());
+        storage.apply(batch).unwrap().replies
     }
 
-    fn is_taken(outcome: &Outcome) -> bool {
-        matches!(outcome, Outcome::Append(Ok(_)))
+    fn is_taken(reply: &Reply) -> bool {
+        matches!(reply, Reply::Append(WriteReply { result: Ok(_), .. }))
     }
 
     #[test]
@@ -121,11 +116,14 @@ mod tests {
             assert!(apply(&storage, &ops).iter().all(is_taken));
         }
         // The first session was evicted, and begins again like a new producer.
-        let expected = Err(AppendError::SequenceGap {
+        let expected = Err(AppendFailure::SequenceGap {
             expected: 0,
             received: 1,
         });
-        assert_eq!(apply(&storage, &[append("00000000", 1)]), [Outcome::Append(expected)]);
+        assert_eq!(
+            apply(&storage, &[append("00000000", 1)]),
+            [Reply::Append(Target::Unchecked.reply(expected))]
+        );
         assert!(
             apply(&storage, &[append("00000000", 0), append("00000000", 1)])
                 .iter()
@@ -138,7 +136,7 @@ mod tests {
         let storage = MemoryStorage::new();
         apply(&storage, &create(RulesVersion::new(3).unwrap()));
         for seq in 0..2 {
-            let ops: Vec<Op> = (0..MAX_PRODUCERS * 10)
+            let ops: Vec<Command> = (0..MAX_PRODUCERS * 10)
                 .map(|number| append(&number.to_string(), seq))
                 .collect();
             assert!(apply(&storage, &ops).iter().all(is_taken));
@@ -151,7 +149,7 @@ mod tests {
     }
 
     /// Sessions of two writes. After every third one, an earlier session writes again, which may have been evicted.
-    fn history() -> Vec<Op> {
+    fn history() -> Vec<Command> {
         let mut ops = create(RulesVersion::NEWEST);
         for number in 0..MAX_PRODUCERS * 30 {
             ops.extend([append(&session(number), 0), append(&session(number), 1)]);
@@ -167,10 +165,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let ops = history();
         let expected = apply(&MemoryStorage::new(), &ops);
-        let gaps = expected.iter().filter(|outcome| {
+        let gaps = expected.iter().filter(|reply| {
             matches!(
-                outcome,
-                Outcome::Append(Err(AppendError::SequenceGap { expected: 0, .. }))
+                reply,
+                Reply::Append(WriteReply {
+                    result: Err(AppendFailure::SequenceGap { expected: 0, .. }),
+                    ..
+                })
             )
         });
         let forgotten = gaps.count();
@@ -180,15 +181,15 @@ mod tests {
             "{forgotten} of {came_back}"
         );
 
-        let mut outcomes = Vec::new();
+        let mut replies = Vec::new();
         let options = FileOptions {
             dir: dir.path().join("files"),
         };
         for ops in ops.chunks(300) {
             let storage = FileStorage::open(&options).unwrap();
-            outcomes.extend(apply(&storage, ops));
+            replies.extend(apply(&storage, ops));
         }
-        assert_eq!(outcomes, expected);
+        assert_eq!(replies, expected);
 
         let redb = |name: &str, size: usize| {
             let options = RedbOptions {
@@ -197,13 +198,13 @@ mod tests {
                 waits_for_space: false,
             };
             let storage = RedbStorage::open(&options).unwrap();
-            let mut outcomes = Vec::new();
+            let mut replies = Vec::new();
             for ops in ops.chunks(size) {
-                outcomes.extend(apply(&storage, ops));
+                replies.extend(apply(&storage, ops));
                 // An export flushes.
                 storage.replica().unwrap().export().unwrap();
             }
-            assert_eq!(outcomes, expected);
+            assert_eq!(replies, expected);
             let export = storage.replica().unwrap().export().unwrap();
             let remembered: usize = export
                 .producers()

@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use weir_protocol::{Offset, Unmet, slot};
-use weir_storage::retention::{self, GroupPolicies, Limits, Policy, PolicyState, Sweep, Totals, UsageQuery};
-use weir_storage::{ExtendedOp, Op, Outcome, RulesVersion};
+use weir_storage::RulesVersion;
+use weir_storage::command::{self, Command, Refusal, Reply, WriteReply};
+use weir_storage::features::retention::{self, GroupPolicies, Limits, Policy, PolicyState, Sweep, Totals, UsageQuery};
 
+use crate::commands;
 use crate::splits::{drop_more, leaving, split};
 use crate::support::{AppendWords, fork, name, offset, text, text_stream};
 use crate::tier::Tiered;
@@ -75,7 +77,7 @@ impl Model {
         usize::from(self.groups.len() > 1 && leaving().contains(slot::of_name(path)))
     }
 
-    fn apply(&mut self, path: &str, op: impl Into<ExtendedOp>) -> Outcome {
+    fn apply(&mut self, path: &str, op: impl Into<Command>) -> Reply {
         let place = self.place(path);
         self.groups[place].apply(op)
     }
@@ -85,16 +87,21 @@ impl Model {
         match *step {
             Step::Create(stream) => {
                 let path = path(stream);
-                if let Outcome::Create(Ok(_)) = self.apply(&path, Op::Create(name(&path), text_stream())) {
+                if let Reply::Create(WriteReply { result: Ok(_), .. }) =
+                    self.apply(&path, commands::create(name(&path), text_stream()))
+                {
                     self.streams.entry(path).or_default();
                 }
             }
             Step::Append(stream, marks, repeats) => {
                 self.producers += 1;
                 let path = path(stream);
-                let op = Op::Append(name(&path), text("x").by(&self.producers.to_string(), 0, 0));
-                let marked = ExtendedOp::Snapshot(None, Box::new(op.clone()));
-                self.apply(&path, if marks { marked.clone() } else { op.into() });
+                let op = command::Append::new(name(&path), text("x").by(&self.producers.to_string(), 0, 0));
+                let marked = command::Append {
+                    is_snapshot: true,
+                    ..op.clone()
+                };
+                self.apply(&path, if marks { marked.clone() } else { op });
                 if repeats {
                     self.apply(&path, marked);
                 }
@@ -111,8 +118,8 @@ impl Model {
                 {
                     (inherited.tail, inherited.written_at) = (inherited.tail.saturating_sub(back), written_at);
                     inherited.snapshot.take_if(|snapshot| *snapshot >= inherited.tail);
-                    let op = Op::Create(name(&path), fork(&source, Some(inherited.tail), 0));
-                    if let Outcome::Create(Ok(_)) = self.apply(&path, op) {
+                    let op = commands::create(name(&path), fork(&source, Some(inherited.tail), 0));
+                    if let Reply::Create(WriteReply { result: Ok(_), .. }) = self.apply(&path, op) {
                         self.streams.insert(path, inherited);
                     }
                 }
@@ -121,12 +128,12 @@ impl Model {
                 let path = path(stream);
                 if let Some(stream) = self.streams.get_mut(&path) {
                     stream.earliest = stream.earliest.max(stream.tail.saturating_sub(back));
-                    let op = Op::Trim(name(&path), offset(stream.earliest));
+                    let op = commands::trim(name(&path), offset(stream.earliest));
                     self.apply(&path, op);
                 }
             }
             Step::Delete(stream) => {
-                self.apply(&path(stream), Op::Delete(name(&path(stream))));
+                self.apply(&path(stream), commands::delete(name(&path(stream))));
                 self.streams.remove(&path(stream));
             }
             Step::Policy(counts, deletes) => self.install(counts, deletes),
@@ -159,7 +166,10 @@ impl Model {
         self.policies.revision += 1;
         self.policies.states = Vec::from_iter((counts || deletes).then_some(state));
         for group in &mut self.groups {
-            group.apply(ExtendedOp::Install(Box::new(self.policies.clone()), 1));
+            group.apply(command::Install {
+                policies: self.policies.clone(),
+                scan: 1,
+            });
         }
     }
 
@@ -179,11 +189,11 @@ impl Model {
                         ..Sweep::default()
                     })
                     .collect();
-                group.apply(Op::Retention(retention::Command {
+                group.apply(retention::Command {
                     install: None,
                     scan: 2,
                     sweeps,
-                }));
+                });
             }
         }
     }
@@ -195,7 +205,7 @@ impl Model {
             .retain(|_, stream| !(policy.delete_when_empty && is_old(stream)));
         for path in (0..9).map(path) {
             let store = &self.groups[self.place(&path)].store;
-            let head = store.storage().head_described(&name(&path), store.at()).ok();
+            let head = store.storage().head(&name(&path), store.at()).ok();
             assert_eq!(head.is_some(), self.streams.contains_key(&path), "{path}");
             if let Some((head, stream)) = head.zip(self.streams.get_mut(&path)) {
                 // The tests in `model/` check how far the age limit trims.
@@ -240,10 +250,20 @@ proptest! {
 #[test]
 fn earlier_rules_refuse_snapshots_and_options() {
     let mut group = Tiered::new(RulesVersion::new(5).unwrap());
-    group.apply(Op::Create(name("s"), text_stream()));
-    let marked = ExtendedOp::Snapshot(None, Box::new(Op::Append(name("s"), text("x"))));
-    for op in [marked, ExtendedOp::Install(Box::default(), 1)] {
-        assert_eq!(group.apply(op), Outcome::If(Err(Unmet::Unsupported)));
+    group.apply(commands::create(name("s"), text_stream()));
+    let marked = command::Append {
+        is_snapshot: true,
+        ..command::Append::new(name("s"), text("x"))
+    };
+    for op in [
+        Command::from(marked),
+        command::Install {
+            policies: Default::default(),
+            scan: 1,
+        }
+        .into(),
+    ] {
+        assert_eq!(group.apply(op), Reply::Refused(Refusal::Unsupported));
     }
     assert_eq!(group.store.head("s").unwrap().next_offset, Offset::ZERO);
 }

@@ -2,11 +2,14 @@
 
 use bytes::Bytes;
 use weir_protocol::{
-    AppendError, CreateError, CreateStreamResult, DeleteError, HeadError, Lifetime, ReadFrom, TailEvent, Timestamp,
+    AppendFailure, CreateFailure, CreateStreamResult, DeleteFailure, HeadFailure, Lifetime, ReadFrom, TailEvent,
+    Timestamp,
 };
-use weir_storage::{Batch, Change, Command, Expired, ExtendedBatch, Op, Outcome, RulesVersion};
+use weir_storage::command::{Batch, Command, Reply, Target, WriteReply};
+use weir_storage::{Change, Expired, RulesVersion};
 use weir_subscription::{Action, Pattern};
 
+use crate::commands;
 use crate::support::{
     ALL, AppendWords as _, CreateWords as _, Kind, Store, fork, json, json_stream, message, name, offset, text,
     text_stream, texts,
@@ -23,39 +26,43 @@ crate::suite! {
     apply_returns_tail_events,
     applied_position_survives_reopen,
     non_durable_batch_is_visible,
-    empty_batch_has_no_outcomes,
+    empty_batch_has_no_replies,
     each_command_uses_its_own_time,
     large_batches,
     divisible_batch_matches_whole_one,
 }
 
-fn create(stream: &str, create: weir_protocol::Create) -> Op {
-    Op::Create(name(stream), create)
+fn create(stream: &str, create: weir_protocol::Create) -> Command {
+    commands::create(name(stream), create)
 }
 
-fn append(stream: &str, append: weir_protocol::Append) -> Op {
-    Op::Append(name(stream), append)
+fn append(stream: &str, append: weir_protocol::Append) -> Command {
+    commands::append(name(stream), append)
 }
 
-fn delete(stream: &str) -> Op {
-    Op::Delete(name(stream))
+fn delete(stream: &str) -> Command {
+    commands::delete(name(stream))
 }
 
-/// A one-word summary of each outcome.
-fn words(outcomes: &[Outcome]) -> Vec<String> {
-    let word = |outcome: &Outcome| match outcome {
-        Outcome::Create(Ok(created)) if created.status == CreateStreamResult::Created => "created".to_owned(),
-        Outcome::Create(Ok(_)) => "confirmed".to_owned(),
-        Outcome::Append(Ok(appended)) => appended.next_offset.position().to_string(),
-        Outcome::Delete(Ok(())) => "deleted".to_owned(),
-        Outcome::Create(Err(error)) => format!("{error:?}"),
-        Outcome::Append(Err(error)) => format!("{error:?}"),
-        Outcome::Delete(Err(error)) => format!("{error:?}"),
-        Outcome::Touch => "touched".to_owned(),
-        Outcome::Expire(expired) => format!("{} expired", expired.removed),
+/// A one-word summary of each reply.
+fn words(replies: &[Reply]) -> Vec<String> {
+    let word = |reply: &Reply| match reply {
+        Reply::Create(WriteReply {
+            result: Ok(created), ..
+        }) if created.status == CreateStreamResult::Created => "created".to_owned(),
+        Reply::Create(WriteReply { result: Ok(_), .. }) => "confirmed".to_owned(),
+        Reply::Append(WriteReply {
+            result: Ok(appended), ..
+        }) => appended.next_offset.position().to_string(),
+        Reply::Delete(WriteReply { result: Ok(()), .. }) => "deleted".to_owned(),
+        Reply::Create(WriteReply { result: Err(error), .. }) => format!("{error:?}"),
+        Reply::Append(WriteReply { result: Err(error), .. }) => format!("{error:?}"),
+        Reply::Delete(WriteReply { result: Err(error), .. }) => format!("{error:?}"),
+        Reply::Touch(()) => "touched".to_owned(),
+        Reply::Expire(expired) => format!("{} expired", expired.removed),
         other => format!("{other:?}"),
     };
-    outcomes.iter().map(word).collect()
+    replies.iter().map(word).collect()
 }
 
 fn later_commands_see_earlier_ones(store: &mut Store) {
@@ -81,7 +88,7 @@ fn later_commands_see_earlier_ones(store: &mut Store) {
         "4",
         "Closed { next_offset: Offset(4) }",
     ];
-    assert_eq!(words(&responses.outcomes), expected);
+    assert_eq!(words(&responses.replies), expected);
     store.reopen();
     assert_eq!(store.texts("a"), ["0", "1", "2", "4"]);
     assert_eq!(store.head("a").unwrap().message_count, 4);
@@ -98,7 +105,7 @@ fn create_and_delete_in_one_batch(store: &mut Store) {
         delete("b"),
     ]);
     let expected = ["created", "2", "deleted", "NotFound", "created", "2", "NotFound"];
-    assert_eq!(words(&responses.outcomes), expected);
+    assert_eq!(words(&responses.replies), expected);
     store.reopen();
     assert_eq!(store.texts("a"), ["1,"]);
     store.apply(vec![
@@ -108,7 +115,7 @@ fn create_and_delete_in_one_batch(store: &mut Store) {
     ]);
     store.maintain();
     store.reopen();
-    assert_eq!(store.head("gone"), Err(HeadError::NotFound));
+    assert_eq!(store.head("gone"), Err(HeadFailure::NotFound));
 }
 
 fn fork_inherits_appends_of_same_batch(store: &mut Store) {
@@ -121,7 +128,7 @@ fn fork_inherits_appends_of_same_batch(store: &mut Store) {
         create("d", fork("b", Some(9), 2)),
     ]);
     assert_eq!(
-        words(&responses.outcomes),
+        words(&responses.replies),
         ["12", "created", "10", "created", "ForkSubOffsetOvershoot"]
     );
     store.reopen();
@@ -143,7 +150,7 @@ fn delete_cascades_in_one_batch(store: &mut Store) {
     let expected = [
         "created", "created", "deleted", "deleted", "NameHeld", "deleted", "created", "NotFound",
     ];
-    assert_eq!(words(&responses.outcomes), expected);
+    assert_eq!(words(&responses.replies), expected);
     store.reopen();
     assert_eq!(store.texts("a"), ["new"]);
 }
@@ -156,22 +163,20 @@ fn refusal_does_not_end_batch(store: &mut Store) {
         delete("none"),
         append("a", text("x")),
     ]);
-    let refused = [
-        Outcome::Create(Err(CreateError::SourceNotFound)),
-        Outcome::Append(Err(AppendError::ContentTypeMismatch(crate::support::content_type(
-            "text/plain",
-        )))),
-        Outcome::Delete(Err(DeleteError::NotFound)),
-    ];
-    assert_eq!(responses.outcomes[1..4], refused);
+    let refused =
+        [
+            Reply::Create(Target::Unchecked.reply(Err(CreateFailure::SourceNotFound))),
+            Reply::Append(Target::Unchecked.reply(Err(AppendFailure::ContentTypeMismatch(
+                crate::support::content_type("text/plain"),
+            )))),
+            Reply::Delete(Target::Unchecked.reply(Err(DeleteFailure::NotFound))),
+        ];
+    assert_eq!(responses.replies[1..4], refused);
     assert_eq!(store.texts("a"), ["x"]);
 }
 
 fn expire_sees_deadlines_of_same_batch(store: &mut Store) {
-    let sweep = Op::Expire {
-        cutoff: store.now.plus_seconds(10).into(),
-        limit: 10,
-    };
+    let sweep = commands::expire(store.now.plus_seconds(10).into(), 10);
     let responses = store.apply(vec![
         create("a", text_stream().lasting(Lifetime::Ttl(10))),
         create("b", text_stream().lasting(Lifetime::Ttl(11))),
@@ -181,7 +186,7 @@ fn expire_sees_deadlines_of_same_batch(store: &mut Store) {
         append("a", text("x")),
     ]);
     let expected = ["created", "created", "created", "deleted", "1 expired", "NotFound"];
-    assert_eq!(words(&responses.outcomes), expected);
+    assert_eq!(words(&responses.replies), expected);
 }
 
 fn consecutive_expires_in_one_batch(store: &mut Store) {
@@ -189,14 +194,11 @@ fn consecutive_expires_in_one_batch(store: &mut Store) {
         store.created(stream, text_stream().lasting(Lifetime::Ttl(1)));
     }
     store.pass_seconds(1);
-    let sweep = || Op::Expire {
-        cutoff: store.at(),
-        limit: 2,
-    };
+    let sweep = || commands::expire(store.at(), 2);
     let responses = store.apply(vec![sweep(), sweep(), sweep()]);
     let expected = [(2, true), (1, false), (0, false)];
-    let expected = expected.map(|(removed, more)| Outcome::Expire(Expired { removed, more }));
-    assert_eq!(responses.outcomes, expected);
+    let expected = expected.map(|(removed, more)| Reply::Expire(Expired { removed, more }));
+    assert_eq!(responses.replies, expected);
 }
 
 fn apply_returns_tail_events(store: &mut Store) {
@@ -206,7 +208,7 @@ fn apply_returns_tail_events(store: &mut Store) {
         append("a", text("x").by("p", 0, 0)),
         append("a", text("x").by("p", 0, 0)),
         append("a", crate::support::append("text/html", message("x"))),
-        Op::Touch(name("a")),
+        commands::touch(name("a")),
         append("a", weir_protocol::Append::close()),
         delete("a"),
     ]);
@@ -265,15 +267,17 @@ fn non_durable_batch_is_visible(store: &mut Store) {
     assert!(store.head("19").is_ok());
 }
 
-fn empty_batch_has_no_outcomes(store: &mut Store) {
+fn empty_batch_has_no_replies(store: &mut Store) {
     let applied = store.storage().apply(Batch::default()).unwrap();
-    assert!(applied.outcomes.is_empty() && applied.changes.is_empty());
+    assert!(applied.replies.is_empty() && applied.changes.is_empty());
 }
 
 fn each_command_uses_its_own_time(store: &mut Store) {
-    let at = |seconds: u64, op: Op| Command {
-        at: Timestamp::from_millis(store.now.as_millis() + seconds * 1000).into(),
-        op,
+    let at = |seconds: u64, op: Command| {
+        (
+            Timestamp::from_millis(store.now.as_millis() + seconds * 1000).into(),
+            op,
+        )
     };
     let batch = Batch {
         commands: vec![
@@ -282,11 +286,11 @@ fn each_command_uses_its_own_time(store: &mut Store) {
             at(18, append("a", text("y"))),
             at(28, append("a", text("z"))),
         ],
-        applied: None,
         durable: true,
+        ..Batch::default()
     };
     let responses = store.storage().apply(batch).unwrap();
-    assert_eq!(words(&responses.outcomes), ["created", "1", "2", "NotFound"]);
+    assert_eq!(words(&responses.replies), ["created", "1", "2", "NotFound"]);
     assert_eq!(
         store
             .storage()
@@ -312,7 +316,7 @@ fn large_batches(store: &mut Store) {
         }
     }
     let responses = store.apply(ops);
-    assert_eq!(responses.outcomes.len(), 4200);
+    assert_eq!(responses.replies.len(), 4200);
     store.reopen();
     for stream in [0, 99, 199] {
         let expected: Vec<String> = (0..20).map(|round| format!("{stream}/{round};")).collect();
@@ -329,23 +333,23 @@ fn divisible_batch_matches_whole_one(store: &mut Store) {
             pattern: "**".to_owned(),
             wake_stream: None,
         };
-        Op::Subscription(weir_subscription::Command {
+        Command::from(weir_subscription::Command {
             action: Some(Action::SetPattern(pattern)),
             ..weir_subscription::Command::default()
         })
     };
-    let mut ops = vec![Op::Upgrade(RulesVersion::NEWEST), create("log", text_stream())];
+    let mut ops = vec![commands::upgrade(RulesVersion::NEWEST), create("log", text_stream())];
     ops.extend((0..50).map(set_pattern));
     for number in 0..60 {
         ops.extend([create(&number.to_string(), text_stream()), append("log", text("x"))]);
     }
     let whole = Store::new(Kind::Memory);
     let expected = whole.apply(ops.clone());
-    let mut batch = ExtendedBatch::from(store.batch(ops));
+    let mut batch = store.batch(ops);
     batch.is_divisible = true;
     batch.applied = Some(Bytes::from_static(b"position"));
-    let applied = store.storage().apply_extended(batch).unwrap();
-    assert_eq!(applied.outcomes, expected.outcomes);
+    let applied = store.storage().apply(batch).unwrap();
+    assert_eq!(applied.replies, expected.replies);
     assert!(applied.has_work);
     assert_eq!(applied.changes, expected.changes);
     store.reopen();

@@ -1,19 +1,24 @@
 //! Forks between groups. Each store is one group, and the tests send the commands that the cluster would send.
 
-use weir_protocol::{CreateError, CreateStreamResult, Fault, ForkRequest, Lifetime, Offset, ReadError, ReadFrom};
-use weir_storage::tier::Blocks;
+use weir_protocol::{
+    CreateFailure, CreateStreamResult, ForkRequest, Lifetime, Offset, ReadFailure, ReadFrom, StreamFault,
+};
+use weir_storage::command::{self, Command, Reply, Target, WriteReply};
+use weir_storage::contract::Queries as _;
+use weir_storage::features::tier::Blocks;
 use weir_storage::{
-    Boundary, Fetched, Op, Outcome, Probed, RETAINED_FOR_MS, RedbOptions, RedbStorage, Reference, RemoteRange,
-    ResolvedOrigin, Retain, Retained, Storage,
+    Boundary, Fetched, Probed, RETAINED_FOR_MS, RedbOptions, RedbStorage, Reference, RemoteRange, ResolvedOrigin,
+    Retain, Retained, Storage,
 };
 
+use crate::commands;
 use crate::support::*;
 
 fn request(source: &str, offset: Option<u64>, sub_offset: u64) -> ForkRequest {
     fork(source, offset, sub_offset).fork.unwrap()
 }
 
-fn retain(store: &Store, request: ForkRequest, fork_id: u64) -> Result<Retained, CreateError> {
+fn retain(store: &Store, request: ForkRequest, fork_id: u64) -> Result<Retained, CreateFailure> {
     let retain = Retain {
         request,
         content_type: None,
@@ -22,14 +27,17 @@ fn retain(store: &Store, request: ForkRequest, fork_id: u64) -> Result<Retained,
         fork_id,
         boundary: None,
     };
-    match one(store, Op::Retain(retain)) {
-        Outcome::Retain(result) => result,
+    match one(store, commands::retain(retain)) {
+        Reply::Retain(result) => result.map(|(retained, earliest)| {
+            assert_eq!(earliest, Offset::ZERO);
+            retained
+        }),
         other => panic!("{other:?}"),
     }
 }
 
-fn one(store: &Store, op: Op) -> Outcome {
-    store.storage().apply_one(op, store.at()).unwrap()
+fn one(store: &Store, op: Command) -> Reply {
+    store.apply(vec![op]).replies.remove(0)
 }
 
 fn references(store: &Store) -> Vec<Reference> {
@@ -49,9 +57,12 @@ fn references(store: &Store) -> Vec<Reference> {
 /// A source `abc` with three messages, retained for a fork at `b`.
 fn kept() -> (Store, Retained) {
     let store = Store::new(Kind::Redb);
-    one(&store, Op::Create(name("source"), text_stream().with(message("a"))));
-    one(&store, Op::Append(name("source"), text("b")));
-    one(&store, Op::Append(name("source"), text("c")));
+    one(
+        &store,
+        commands::create(name("source"), text_stream().with(message("a"))),
+    );
+    one(&store, commands::append(name("source"), text("b")));
+    one(&store, commands::append(name("source"), text("c")));
     let retained = retain(&store, request("source", Some(2), 0), 7).unwrap();
     (store, retained)
 }
@@ -62,9 +73,11 @@ fn with_fork(retained: &Retained) -> Store {
     let create = fork("source", Some(2), 0).with(message("z"));
     let made = one(
         &store,
-        Op::Fork(name("fork"), create, ResolvedOrigin::Retained(retained.clone())),
+        commands::create_resolved(name("fork"), create, ResolvedOrigin::Retained(retained.clone())),
     );
-    assert!(matches!(made, Outcome::Create(Ok(created)) if created.status == CreateStreamResult::Created));
+    assert!(
+        matches!(made, Reply::Create(WriteReply { result: Ok(created), .. }) if created.status == CreateStreamResult::Created)
+    );
     store
 }
 
@@ -73,9 +86,9 @@ fn retain_keeps_source_until_release() {
     let (mut store, retained) = kept();
     assert_eq!(retained.base, Offset::new(2).unwrap());
     assert_eq!(references(&store), std::slice::from_ref(&retained.reference));
-    one(&store, Op::Create(name("local"), fork("source", Some(1), 0)));
-    one(&store, Op::Delete(name("source")));
-    one(&store, Op::Delete(name("local")));
+    one(&store, commands::create(name("local"), fork("source", Some(1), 0)));
+    one(&store, commands::delete(name("source")));
+    one(&store, commands::delete(name("local")));
     let place = RemoteRange {
         source: name("source"),
         source_id: retained.reference.source_id,
@@ -116,12 +129,15 @@ fn retain_keeps_source_until_release() {
         fork_id: 8,
         ..retained.reference.clone()
     };
-    one(&store, Op::Release(other));
-    assert_eq!(store.read("source", ReadFrom::Start, ALL), Err(ReadError::Gone));
-    one(&store, Op::Release(retained.reference.clone()));
-    assert_eq!(store.read("source", ReadFrom::Start, ALL), Err(ReadError::NotFound));
+    one(&store, command::Release(other).into());
+    assert_eq!(store.read("source", ReadFrom::Start, ALL), Err(ReadFailure::Gone));
+    one(&store, command::Release(retained.reference.clone()).into());
+    assert_eq!(store.read("source", ReadFrom::Start, ALL), Err(ReadFailure::NotFound));
     assert_eq!(references(&store), []);
-    assert_eq!(one(&store, Op::Release(retained.reference)), Outcome::Release);
+    assert_eq!(
+        one(&store, command::Release(retained.reference).into()),
+        Reply::Release(())
+    );
 }
 
 #[test]
@@ -129,20 +145,20 @@ fn retain_fails_with_errors_of_create() {
     let (store, _) = kept();
     assert_eq!(
         retain(&store, request("none", None, 0), 1),
-        Err(CreateError::SourceNotFound)
+        Err(CreateFailure::SourceNotFound)
     );
     assert_eq!(
         retain(&store, request("source", Some(9), 0), 1),
-        Err(CreateError::ForkOffsetBeyondTail)
+        Err(CreateFailure::ForkOffsetBeyondTail)
     );
     assert_eq!(
         retain(&store, request("source", Some(0), 2), 1),
-        Err(CreateError::ForkSubOffsetOvershoot)
+        Err(CreateFailure::ForkSubOffsetOvershoot)
     );
-    one(&store, Op::Delete(name("source")));
+    one(&store, commands::delete(name("source")));
     assert_eq!(
         retain(&store, request("source", None, 0), 1),
-        Err(CreateError::SourceGone)
+        Err(CreateFailure::SourceGone)
     );
     assert_eq!(references(&store).len(), 1);
 }
@@ -152,35 +168,35 @@ fn removing_fork_queues_release() {
     let (_, retained) = kept();
     let mut store = with_fork(&retained);
     assert_eq!(store.replica().outbox(10), Ok(Vec::new()));
-    one(&store, Op::Create(name("branch"), fork("fork", None, 0)));
-    one(&store, Op::Delete(name("fork")));
+    one(&store, commands::create(name("branch"), fork("fork", None, 0)));
+    one(&store, commands::delete(name("fork")));
     assert_eq!(
         store.replica().outbox(10),
         Ok(Vec::new()),
         "a hidden fork needs its source"
     );
-    let probed = one(&store, Op::Probe(retained.reference.clone()));
+    let probed = one(&store, command::Probe(retained.reference.clone()).into());
     assert_eq!(
         probed,
-        Outcome::Probe(Probed {
+        Reply::Probe(Probed {
             exists: true,
             decided: false
         })
     );
-    one(&store, Op::Delete(name("branch")));
+    one(&store, commands::delete(name("branch")));
     store.reopen();
     assert_eq!(store.replica().outbox(10), Ok(vec![retained.reference.clone()]));
-    let probed = one(&store, Op::Probe(retained.reference.clone()));
+    let probed = one(&store, command::Probe(retained.reference.clone()).into());
     assert_eq!(
         probed,
-        Outcome::Probe(Probed {
+        Reply::Probe(Probed {
             exists: false,
             decided: false
         })
     );
-    one(&store, Op::Acknowledge { fork_id: 8 });
+    one(&store, command::Acknowledge { fork_id: 8 }.into());
     assert_eq!(store.replica().outbox(10), Ok(vec![retained.reference]));
-    one(&store, Op::Acknowledge { fork_id: 7 });
+    one(&store, command::Acknowledge { fork_id: 7 }.into());
     assert_eq!(store.replica().outbox(10), Ok(Vec::new()));
 }
 
@@ -192,15 +208,9 @@ fn expiring_fork_queues_release() {
         let mut store = with_fork(&retained);
         store.now = store.now.plus_seconds(5);
         if makes_anew {
-            one(&store, Op::Create(name("fork"), text_stream()));
+            one(&store, commands::create(name("fork"), text_stream()));
         } else {
-            one(
-                &store,
-                Op::Expire {
-                    cutoff: store.at(),
-                    limit: 10,
-                },
-            );
+            one(&store, commands::expire(store.at(), 10));
         }
         assert_eq!(store.replica().outbox(10), Ok(vec![retained.reference.clone()]));
     }
@@ -212,19 +222,25 @@ fn fork_after_retain_timeout_is_refused() {
     for (late_ms, is_made) in [(RETAINED_FOR_MS, true), (RETAINED_FOR_MS + 1, false)] {
         let mut store = Store::new(Kind::Redb);
         store.now = weir_protocol::Timestamp::from_millis(BEGIN.as_millis() + late_ms);
-        let probed = one(&store, Op::Probe(retained.reference.clone()));
+        let probed = one(&store, command::Probe(retained.reference.clone()).into());
         assert_eq!(
             probed,
-            Outcome::Probe(Probed {
+            Reply::Probe(Probed {
                 exists: false,
                 decided: !is_made
             })
         );
         let given = ResolvedOrigin::Retained(retained.clone());
-        let made = one(&store, Op::Fork(name("fork"), fork("source", Some(2), 0), given));
+        let made = one(
+            &store,
+            commands::create_resolved(name("fork"), fork("source", Some(2), 0), given),
+        );
         match made {
-            Outcome::Create(Ok(_)) => assert!(is_made),
-            Outcome::Create(Err(CreateError::Fault(Fault::Unavailable(_)))) => assert!(!is_made),
+            Reply::Create(WriteReply { result: Ok(_), .. }) => assert!(is_made),
+            Reply::Create(WriteReply {
+                result: Err(CreateFailure::Fault(StreamFault::Unavailable(_))),
+                ..
+            }) => assert!(!is_made),
             other => panic!("{other:?}"),
         }
     }
@@ -234,14 +250,14 @@ fn fork_after_retain_timeout_is_refused() {
 fn read_of_inherited_part_reports_elsewhere() {
     let (_, retained) = kept();
     let store = with_fork(&retained);
-    one(&store, Op::Create(name("branch"), fork("fork", Some(3), 0)));
+    one(&store, commands::create(name("branch"), fork("fork", Some(3), 0)));
     let place = RemoteRange {
         source: name("source"),
         source_id: retained.reference.source_id,
         until: retained.base,
     };
     for stream in ["fork", "branch"] {
-        assert_eq!(store.read(stream, ReadFrom::Start, ALL), Err(ReadError::Elsewhere));
+        assert_eq!(store.read(stream, ReadFrom::Start, ALL), Err(ReadFailure::Elsewhere));
         let own = store.read(stream, ReadFrom::At(retained.base), ALL).unwrap();
         assert_eq!(own.into_chunks().concat(), b"z");
         let inherited = store.replica().inherited(&name(stream), store.at()).unwrap().value;
@@ -249,12 +265,15 @@ fn read_of_inherited_part_reports_elsewhere() {
     }
     assert!(matches!(
         store.replica().inherited(&name("none"), store.at()),
-        Err(ReadError::NotFound)
+        Err(ReadFailure::NotFound)
     ));
     // This store does not know where the source's message ends. The request must include the boundary.
     let create = fork("fork", Some(0), 1);
-    let made = one(&store, Op::Create(name("cut"), create.clone()));
-    assert_eq!(made, Outcome::Create(Err(CreateError::Elsewhere)));
+    let made = one(&store, commands::create(name("cut"), create.clone()));
+    assert_eq!(
+        made,
+        Reply::Create(Target::Unchecked.reply(Err(CreateFailure::Elsewhere)))
+    );
     let source_id = store.storage().head(&name("fork"), store.at()).unwrap().incarnation.id;
     for (source_id, is_made) in [(source_id + 9, false), (source_id, true)] {
         let boundary = Boundary {
@@ -263,26 +282,37 @@ fn read_of_inherited_part_reports_elsewhere() {
         };
         let made = one(
             &store,
-            Op::Fork(name("cut"), create.clone(), ResolvedOrigin::Boundary(boundary)),
+            commands::create_resolved(name("cut"), create.clone(), ResolvedOrigin::Boundary(boundary)),
         );
         match made {
-            Outcome::Create(Ok(created)) => assert_eq!((is_made, created.next_offset.position()), (true, 1)),
+            Reply::Create(WriteReply {
+                result: Ok(created), ..
+            }) => assert_eq!((is_made, created.next_offset.position()), (true, 1)),
             other => assert!(!is_made, "{other:?}"),
         }
     }
     // An offset in the inherited part is accepted if no message has to be read for it.
-    let made = one(&store, Op::Create(name("plain"), fork("fork", Some(1), 0)));
-    assert!(matches!(made, Outcome::Create(Ok(_))), "{made:?}");
-    let made = one(&store, Op::Fork(name("absent"), create, ResolvedOrigin::Existing));
-    assert_eq!(made, Outcome::Create(Err(CreateError::Elsewhere)));
+    let made = one(&store, commands::create(name("plain"), fork("fork", Some(1), 0)));
+    assert!(
+        matches!(made, Reply::Create(WriteReply { result: Ok(_), .. })),
+        "{made:?}"
+    );
+    let made = one(
+        &store,
+        commands::create_resolved(name("absent"), create, ResolvedOrigin::Existing),
+    );
+    assert_eq!(
+        made,
+        Reply::Create(Target::Unchecked.reply(Err(CreateFailure::Elsewhere)))
+    );
 }
 
 #[test]
 fn references_and_outbox_are_exported() {
     let (sources, retained) = kept();
     let forks = with_fork(&retained);
-    one(&forks, Op::Delete(name("fork")));
-    one(&sources, Op::Create(name("local"), fork("source", None, 0)));
+    one(&forks, commands::delete(name("fork")));
+    one(&sources, commands::create(name("local"), fork("source", None, 0)));
     for store in [&sources, &forks] {
         let export = store.replica().export().unwrap();
         let dir = tempfile::tempdir().unwrap();

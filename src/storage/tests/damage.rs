@@ -6,14 +6,16 @@ use std::path::Path;
 
 use bytes::Bytes;
 use weir_protocol::producer::ProducerHeaders;
-use weir_protocol::{Fault, Lifetime, ReadError, ReadFrom, Timestamp};
-use weir_storage::command::Expire;
+use weir_protocol::{Lifetime, ReadFailure, ReadFrom, StreamFault, Timestamp};
+use weir_storage::command::{Batch, Command, Expire};
+use weir_storage::contract::{Maintenance as _, Queries as _};
 use weir_storage::{
-    Batch, Command, Damage, ExportVerifier, FileOptions, FileStorage, Moment, Op, RedbOptions, RedbStorage,
-    RulesVersion, ScrubCursor, Storage, StorageError, contract,
+    Damage, ExportVerifier, FileOptions, FileStorage, Moment, RedbOptions, RedbStorage, RulesVersion, ScrubCursor,
+    Storage, StorageError,
 };
 
 use crate::support::{CreateWords as _, at, fork, message, name, offset, text, text_stream, texts};
+use crate::{commands, support};
 
 const STREAMS: usize = 120;
 
@@ -30,18 +32,12 @@ fn open(path: &Path) -> RedbStorage {
     RedbStorage::open(&options(path, 0)).unwrap()
 }
 
-pub(crate) fn apply(store: &dyn Storage, ops: impl IntoIterator<Item = Op>) {
-    let commands = ops.into_iter().map(|op| Command {
-        at: Moment::default(),
-        op,
-    });
-    store
-        .apply(Batch {
-            commands: commands.collect(),
-            applied: Some("applied".into()),
-            durable: false,
-        })
-        .unwrap();
+pub(crate) fn apply(store: &dyn Storage, ops: impl IntoIterator<Item = Command>) {
+    let batch = Batch {
+        applied: Some("applied".into()),
+        ..Batch::of(ops, Moment::default())
+    };
+    store.apply(batch).unwrap();
     store.checkpoint().unwrap();
 }
 
@@ -57,9 +53,9 @@ fn fill(store: &dyn Storage) {
         create.lifetime = Lifetime::Ttl(1000);
         append.producer = ProducerHeaders::parse(Some("the-producer"), Some("0"), Some("0")).unwrap();
         [
-            Op::Create(name(&stream), create),
-            Op::Append(name(&stream), append),
-            Op::Create(name(&format!("fork/{number}")), fork(&stream, None, 0)),
+            commands::create(name(&stream), create),
+            commands::append(name(&stream), append),
+            commands::create(name(&format!("fork/{number}")), fork(&stream, None, 0)),
         ]
     });
     apply(store, ops);
@@ -67,14 +63,16 @@ fn fill(store: &dyn Storage) {
 
 /// A stream of several rows, written in batches of `per_batch` messages.
 fn fill_long(store: &dyn Storage, per_batch: usize) {
-    apply(store, [Op::Create(name("long"), text_stream())]);
+    apply(store, [commands::create(name("long"), text_stream())]);
     let messages: Vec<String> = (0..12)
         .map(|number| format!("message {number:02} {}", ".".repeat(50_000)))
         .collect();
     for batch in messages.chunks(per_batch) {
         apply(
             store,
-            batch.iter().map(|message| Op::Append(name("long"), text(message))),
+            batch
+                .iter()
+                .map(|message| commands::append(name("long"), text(message))),
         );
     }
 }
@@ -116,14 +114,15 @@ fn export(store: &dyn Storage) -> Result<Bytes, StorageError> {
 fn check(store: &dyn Storage, intact: &Bytes, case: &str) -> bool {
     let mut has_failed = false;
     for number in (0..STREAMS).step_by(7) {
-        match store.read(
+        match support::read(
+            &store,
             &name(&format!("fork/{number}")),
             ReadFrom::Start,
             1 << 20,
             Moment::default(),
         ) {
             Ok(read) => assert_eq!(texts(&read), [payload(number)], "{case}"),
-            Err(ReadError::Fault(Fault::Damaged { .. })) => has_failed = true,
+            Err(ReadFailure::Fault(StreamFault::Damaged { .. })) => has_failed = true,
             Err(other) => panic!("{case}: {other}"),
         }
     }
@@ -230,13 +229,13 @@ fn damaged_payload_spares_other_streams_and_writes() {
         }
         let stream = |number: usize| name(&format!("stream/{number}"));
         for number in 0..STREAMS {
-            let read = store.read(&stream(number), ReadFrom::Start, 1 << 20, Moment::default());
+            let read = support::read(&store, &stream(number), ReadFrom::Start, 1 << 20, Moment::default());
             let expected = (!damaged.contains(&number)).then(|| vec![payload(number)]);
             assert_eq!(read.ok().as_ref().map(texts), expected, "{number}");
         }
         apply(
             &store,
-            (0..STREAMS).map(|number| Op::Append(stream(number), text("more"))),
+            (0..STREAMS).map(|number| commands::append(stream(number), text("more"))),
         );
     }
 }
@@ -250,7 +249,10 @@ fn write_fails_on_damaged_table() {
     flip_text(&path, "the-producer");
     let mut retry = text("again");
     retry.producer = ProducerHeaders::parse(Some("the-producer"), Some("0"), Some("0")).unwrap();
-    let applied = store.apply_one(Op::Append(name("stream/1"), retry), Moment::default());
+    let applied = store.apply(Batch {
+        durable: true,
+        ..Batch::of([commands::append(name("stream/1"), retry)], Moment::default())
+    });
     assert!(matches!(applied, Err(StorageError::Damaged(_))), "{applied:?}");
     assert!(store.damage().is_some());
 }
@@ -264,8 +266,8 @@ fn damaged_payload_is_not_copied_until_patched() {
     fill_long(&open(&path), 12);
     flip_text(&path, "message 06");
     let store = open(&path);
-    let read = |from, max_bytes| store.read(&name("long"), at(from), max_bytes, Moment::default());
-    let Err(ReadError::Fault(Fault::Damaged {
+    let read = |from, max_bytes| support::read(&store, &name("long"), at(from), max_bytes, Moment::default());
+    let Err(ReadFailure::Fault(StreamFault::Damaged {
         from: Some(from),
         resume: Some(resume),
         ..
@@ -278,7 +280,7 @@ fn damaged_payload_is_not_copied_until_patched() {
     assert!(export(&store).unwrap_err().to_string().contains(r#"stream "long""#));
     assert_eq!(store.replica().unwrap().rewrite(), Ok(false));
     for store in [&store, &other] {
-        apply(store, [Op::Append(name("long"), text("more"))]);
+        apply(store, [commands::append(name("long"), text("more"))]);
     }
 
     let lost = scrub(&store).remove(0).rows.unwrap();
@@ -300,7 +302,7 @@ fn compaction_does_not_checksum_damaged_row_again() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
     let store = open(&path);
-    apply(&store, [Op::Create(name("small"), text_stream())]);
+    apply(&store, [commands::create(name("small"), text_stream())]);
     for number in 0..300 {
         store
             .append(&name("small"), text(&payload(number)), Moment::default())
@@ -309,7 +311,7 @@ fn compaction_does_not_checksum_damaged_row_again() {
     flip_text(&path, "payload 290");
     while store.maintain().unwrap() {}
     assert!(store.damage().is_some());
-    apply(&store, [Op::Append(name("small"), text("more"))]);
+    apply(&store, [commands::append(name("small"), text("more"))]);
     assert_eq!(scrub(&store)[0].rows.as_ref().unwrap().positions, 290 * 120..291 * 120);
 }
 
@@ -369,9 +371,9 @@ fn compaction_of_damaged_log_in_file_backend_only_reports_it() {
         dir: dir.path().to_owned(),
     };
     let store = FileStorage::open(&options).unwrap();
-    apply(&store, [Op::Upgrade(RulesVersion::NEWEST)]);
+    apply(&store, [commands::upgrade(RulesVersion::NEWEST)]);
     fill_long(&store, 1);
-    apply(&store, [Op::Trim(name("long"), offset(10 * 50_011))]);
+    apply(&store, [commands::trim(name("long"), offset(10 * 50_011))]);
     let mut logs = fs::read_dir(dir.path().join("streams")).unwrap();
     flip_text(&logs.next().unwrap().unwrap().path(), "message 11");
     assert_eq!(settle(&store), Ok(()));
@@ -388,8 +390,8 @@ fn shrink_is_not_repeated_if_copy_exceeds_estimate() {
     let ops = (0..150).flat_map(|number| {
         let stream = name(&number.to_string());
         [
-            Op::Create(stream.clone(), text_stream()),
-            Op::Append(stream, text(&"x".repeat(65_536))),
+            commands::create(stream.clone(), text_stream()),
+            commands::append(stream, text(&"x".repeat(65_536))),
         ]
     });
     apply(&store, ops);
@@ -410,25 +412,25 @@ fn trim_past_damaged_rows_clears_damage() {
     apply(
         &store,
         [
-            Op::Upgrade(RulesVersion::NEWEST),
-            Op::Trim(name("long"), offset(4 * 50_011)),
+            commands::upgrade(RulesVersion::NEWEST),
+            commands::trim(name("long"), offset(4 * 50_011)),
         ],
     );
     assert!(store.replica().unwrap().rewrite().unwrap());
     assert_eq!(scrub(&store), []);
-    let rest = store.read(&name("long"), ReadFrom::Start, u64::MAX, Moment::default());
+    let rest = support::read(&store, &name("long"), ReadFrom::Start, u64::MAX, Moment::default());
     assert_eq!(texts(&rest.unwrap()).len(), 8);
 }
 
 /// A store in which housekeeping has removed a damaged row. A trim had ended within that row, so the rest of it is missing.
 fn store_with_gap(path: &Path) -> RedbStorage {
     let store = open(path);
-    apply(&store, [Op::Upgrade(RulesVersion::NEWEST)]);
+    apply(&store, [commands::upgrade(RulesVersion::NEWEST)]);
     fill_long(&store, 1);
     drop(store);
     flip_text(path, "message 03");
     let store = open(path);
-    apply(&store, [Op::Trim(name("long"), offset(3 * 50_011 + 100))]);
+    apply(&store, [commands::trim(name("long"), offset(3 * 50_011 + 100))]);
     while store.maintain().unwrap() {}
     store.checkpoint().unwrap();
     store
@@ -479,7 +481,10 @@ fn settle(store: &dyn Storage) -> Result<(), StorageError> {
 #[test]
 fn dropping_an_unusable_page_leaves_a_store_that_serves_and_can_be_copied() {
     let large = |text: &str| text_stream().with(message(&text.repeat(20_000)));
-    let drops = [Op::Delete(name("long")), Op::Trim(name("long"), offset(12 * 50_011))];
+    let drops = [
+        commands::delete(name("long")),
+        commands::trim(name("long"), offset(12 * 50_011)),
+    ];
     for (needle, drop_data) in ["message 00", "message 05", "message 11"]
         .into_iter()
         .flat_map(|needle| drops.clone().map(|op| (needle, op)))
@@ -488,13 +493,13 @@ fn dropping_an_unusable_page_leaves_a_store_that_serves_and_can_be_copied() {
         let dir = tempfile::tempdir().unwrap();
         let [path, twin] = ["store", "twin"].map(|file| dir.path().join(file));
         let store = open(&path);
-        apply(&store, [Op::Upgrade(RulesVersion::NEWEST)]);
-        apply(&store, [Op::Create(name("before"), large("b"))]);
+        apply(&store, [commands::upgrade(RulesVersion::NEWEST)]);
+        apply(&store, [commands::create(name("before"), large("b"))]);
         fill_long(&store, 1);
         for stream in ["after", "deleted", "last"] {
-            apply(&store, [Op::Create(name(stream), large(&stream[..1]))]);
+            apply(&store, [commands::create(name(stream), large(&stream[..1]))]);
         }
-        apply(&store, [drop_data, Op::Delete(name("deleted"))]);
+        apply(&store, [drop_data, commands::delete(name("deleted"))]);
         drop(store);
         fs::copy(&path, &twin).unwrap();
         flip_key(&path, needle);
@@ -508,10 +513,10 @@ fn dropping_an_unusable_page_leaves_a_store_that_serves_and_can_be_copied() {
             let freed_bytes = 2 * store.replica().unwrap().reusable_bytes();
             assert!(is_restarted || freed_bytes >= 20_000, "{case}: the other stream stays");
             for store in [&store, &twin] {
-                apply(store, [Op::Append(name("last"), text("more"))]);
+                apply(store, [commands::append(name("last"), text("more"))]);
             }
             for stream in ["before", "after"] {
-                let read = store.read(&name(stream), ReadFrom::Start, 1 << 20, Moment::default());
+                let read = support::read(&store, &name(stream), ReadFrom::Start, 1 << 20, Moment::default());
                 assert_eq!(texts(&read.unwrap()), [stream[..1].repeat(20_000)], "{case}");
             }
             assert_eq!(digest(&store), digest(&twin), "{case}");
@@ -545,7 +550,7 @@ fn housekeeping_fails_only_a_store_that_can_take_no_checkpoint() {
     fill(&store);
     let numbers = (0..STREAMS).filter(|number| number % 5 > 0);
     let deletes = numbers.flat_map(|number| ["fork", "stream"].map(|kind| name(&format!("{kind}/{number}"))));
-    apply(&store, deletes.map(Op::Delete));
+    apply(&store, deletes.map(commands::delete));
     drop(store);
     let (file, mut survived) = (fs::read(&path).unwrap(), 0);
     for (offset, bit) in flips(&file).into_iter().step_by(4) {
@@ -575,12 +580,12 @@ fn rehearsal_finds_damage_without_failing_the_store() {
     fill(&store);
     let intact = export(&store).unwrap();
     let later = Moment::from(Timestamp::from_millis(10_000_000));
-    let replica = contract::Queries::replica(&store).unwrap();
+    let replica = store.replica().unwrap();
     let expire_all = || replica.rehearse(later, Expire::new(later, 1000).into());
     assert_eq!(expire_all(), Ok(()));
     assert!(export(&store).unwrap() == intact);
     flip_text(&path, "fork/77");
     assert!(expire_all().unwrap_err().damage().is_some());
     assert!(store.damage().is_some());
-    apply(&store, [Op::Append(name("stream/99"), text("more"))]);
+    apply(&store, [commands::append(name("stream/99"), text("more"))]);
 }

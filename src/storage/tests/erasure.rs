@@ -4,10 +4,11 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use weir_protocol::{Lifetime, ReadFrom};
-use weir_storage::tier::{self, Block, ObjectId, Salvage};
-use weir_storage::{Dropped, Erasure, Op, RulesVersion};
+use weir_storage::features::tier::{self, Block, ObjectId, Salvage};
+use weir_storage::{Dropped, Erasure, RulesVersion, command};
 use weir_subscription::{Action, Command, Create, Nothing};
 
+use crate::commands;
 use crate::support::*;
 use crate::tier::{Tiered, with_text};
 
@@ -38,7 +39,7 @@ fn erase(store: &Store, erased: Dropped, mut meanwhile: impl FnMut()) -> (Droppe
 fn erase_removes_deleted_trimmed_and_expired_bytes() {
     for kind in [Kind::File, Kind::Redb] {
         let mut store = Store::new(kind);
-        store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+        store.apply(vec![commands::upgrade(RulesVersion::NEWEST)]);
         // Small rows share pages with those that stay.
         for number in 0..60 {
             let text = if number % 3 == 0 { "<kept>" } else { GONE };
@@ -52,7 +53,7 @@ fn erase_removes_deleted_trimmed_and_expired_bytes() {
         (0..60)
             .filter(|number| number % 3 > 0)
             .for_each(|number| store.delete(&format!("s{number}")).unwrap());
-        store.apply(vec![Op::Trim(name("trimmed"), offset(GONE.len() as u64))]);
+        store.apply(vec![commands::trim(name("trimmed"), offset(GONE.len() as u64))]);
         store.pass_seconds(10);
         store.storage().cleanup_expired_streams(store.at()).unwrap();
         assert!(is_in_files(&store, GONE));
@@ -63,7 +64,7 @@ fn erase_removes_deleted_trimmed_and_expired_bytes() {
             let message = appended.last().unwrap();
             store.apply(
                 ["s0", "s57"]
-                    .map(|stream| Op::Append(name(stream), text(message)))
+                    .map(|stream| commands::append(name(stream), text(message)))
                     .into(),
             );
         });
@@ -89,7 +90,7 @@ fn erase_removes_deleted_trimmed_and_expired_bytes() {
 #[test]
 fn erase_removes_deleted_subscription() {
     let command = |action| {
-        Op::Subscription(Command {
+        command::Command::from(Command {
             key: GONE.to_owned(),
             action: Some(action),
             ..Command::default()
@@ -99,7 +100,7 @@ fn erase_removes_deleted_subscription() {
         for is_reopened in [false, true] {
             let mut store = Store::new(kind);
             store.apply(vec![
-                Op::Upgrade(RulesVersion::NEWEST),
+                commands::upgrade(RulesVersion::NEWEST),
                 command(Action::Create(Create::default())),
             ]);
             let (dropped, _) = erase(&store, Dropped::default(), || {});
@@ -138,11 +139,11 @@ fn abandoned_or_superseded_erasure_leaves_no_copy() {
 #[test]
 fn export_omits_dropped_data() {
     let mut tiered = with_text(&[("a", GONE), ("deleted", GONE)]);
-    tiered.apply(Op::Append(name("deleted"), text("more").by(GONE, 0, 0)));
-    tiered.apply(Op::Append(name("a"), text("<rest>")));
+    tiered.apply(commands::append(name("deleted"), text("more").by(GONE, 0, 0)));
+    tiered.apply(commands::append(name("a"), text("<rest>")));
     tiered.store.reopen();
-    tiered.apply(Op::Trim(name("a"), offset(GONE.len() as u64)));
-    tiered.apply(Op::Delete(name("deleted")));
+    tiered.apply(commands::trim(name("a"), offset(GONE.len() as u64)));
+    tiered.apply(commands::delete(name("deleted")));
     let export = tiered.store.replica().export().unwrap();
     let (chunk, _) = export.piece(&Bytes::new(), usize::MAX).unwrap();
     assert!(has(&chunk, "<rest>") && !has(&chunk, GONE));
@@ -158,16 +159,22 @@ fn is_in_objects(tiered: &Tiered, marker: &str) -> bool {
 #[test]
 fn cut_keeps_only_ranges_of_stream_and_fork() {
     let mut tiered = with_text(&[("a", "<forked>"), ("deleted", GONE), ("other", "<other>")]);
-    tiered.apply(Op::Create(name("fork"), fork("a", None, 0)));
-    tiered.apply(Op::Append(name("a"), text(GONE)));
-    tiered.apply(Op::Append(name("a"), text("<rest>")));
+    tiered.apply(commands::create(name("fork"), fork("a", None, 0)));
+    tiered.apply(commands::append(name("a"), text(GONE)));
+    tiered.apply(commands::append(name("a"), text("<rest>")));
     tiered.offload();
     let (first, original) = tiered.bucket.clone().pop_first().unwrap();
     let dirty = |tiered: &Tiered| tier::objects_with_dead_blocks(&**tiered.store.storage()).unwrap();
     assert_eq!(dirty(&tiered), []);
-    tiered.apply(Op::Trim(name("a"), offset(14)));
-    tiered.apply(Op::Delete(name("deleted")));
-    let cut = tiered.store.replica().scan_cuts(None, None).unwrap().cuts.remove(0);
+    tiered.apply(commands::trim(name("a"), offset(14)));
+    tiered.apply(commands::delete(name("deleted")));
+    let cut = tiered
+        .store
+        .replica()
+        .scan(|view| tier::scan_cuts(view, None, None))
+        .unwrap()
+        .cuts
+        .remove(0);
     let recalled = Block::extract(&cut.extent, &original, 0)
         .unwrap()
         .masked(&cut.extent, &cut.kept);
@@ -201,7 +208,7 @@ fn cut_keeps_only_ranges_of_stream_and_fork() {
 
 #[test]
 fn token_deltas_compress_fivefold_and_salvage_without_index() {
-    let words = Vec::from_iter(include_str!("../compat/storage.rs").split_whitespace());
+    let words = Vec::from_iter(include_str!("../contract/storage.rs").split_whitespace());
     let mut tiered = Tiered::new(RulesVersion::NEWEST);
     for (number, reply) in words.chunks_exact(300).enumerate() {
         let delta = |word| {
@@ -212,8 +219,8 @@ fn token_deltas_compress_fivefold_and_salvage_without_index() {
         };
         let deltas = Vec::from_iter(reply.iter().map(delta));
         let stream = name(&format!("chat-{number}"));
-        tiered.apply(Op::Create(stream.clone(), json_stream()));
-        tiered.apply(Op::Append(
+        tiered.apply(commands::create(stream.clone(), json_stream()));
+        tiered.apply(commands::append(
             stream,
             json(&Vec::from_iter(deltas.iter().map(String::as_str))),
         ));
@@ -236,13 +243,17 @@ fn token_deltas_compress_fivefold_and_salvage_without_index() {
 fn gaps_between_block_pieces_are_lost_until_salvaged() {
     let mut tiered = with_text(&[("a", "<one>"), ("b", "<other>")]);
     for message in ["<two>", "<six>", "<ten>"] {
-        tiered.apply(Op::Append(name("a"), text(message)));
+        tiered.apply(commands::append(name("a"), text(message)));
     }
     tiered.offload();
     let (whole, other) = (tiered.extents()[0], tiered.extents()[1]);
     let block = [Block::extract(&whole, &tiered.bucket[&whole.object], 0).unwrap()];
     let find = |tiered: &mut Tiered, extent, part: Range<u64>| {
-        let mut page = tiered.store.replica().scan_cuts(None, Some(&[extent])).unwrap();
+        let mut page = tiered
+            .store
+            .replica()
+            .scan(|view| tier::scan_cuts(view, None, Some(&[extent])))
+            .unwrap();
         page.cuts[0].kept = vec![part];
         let mut pack = tiered.new_pack();
         pack.add_cut(&page.cuts[0], &block);
@@ -269,8 +280,8 @@ fn gaps_between_block_pieces_are_lost_until_salvaged() {
     tiered.put_back(&mut salvage);
     let read = tiered.read(&name("a"), ReadFrom::At(offset(5)), ALL).unwrap();
     assert_eq!(texts(&read), ["<two>", "<six>", "<ten>"]);
-    tiered.apply(Op::Trim(name("a"), offset(5)));
-    tiered.apply(Op::Delete(name("b")));
+    tiered.apply(commands::trim(name("a"), offset(5)));
+    tiered.apply(commands::delete(name("b")));
     tiered.collect(100);
     assert_eq!(bounds(&tiered), []);
     assert_eq!(tier::bucket_state(&**tiered.store.storage()).unwrap().lost_bytes, 0);

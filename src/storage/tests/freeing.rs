@@ -1,29 +1,35 @@
 //! What one step of freeing deleted and trimmed data costs in the redb backend.
 
-use weir_storage::{Op, RulesVersion, Storage as _};
+use weir_storage::command::Command;
+use weir_storage::contract::{Maintenance as _, Queries as _};
+use weir_storage::{RulesVersion, Storage as _};
 
+use crate::commands;
 use crate::counted::CountedFiles;
 use crate::damage::apply;
 use crate::support::{CreateWords as _, message, name, offset, text_stream};
 
 #[test]
 fn step_reads_a_bounded_part_of_a_cold_store() {
-    type DropData = fn(&str, usize) -> Op;
+    type DropData = fn(&str, usize) -> Command;
     let cases: [(usize, usize, DropData); 3] = [
-        (1, 16 << 20, |stream, _| Op::Delete(name(stream))),
+        (1, 16 << 20, |stream, _| commands::delete(name(stream))),
         (1, 16 << 20, |stream, bytes| {
-            Op::Trim(name(stream), offset(bytes as u64))
+            commands::trim(name(stream), offset(bytes as u64))
         }),
-        (600, 3000, |stream, _| Op::Delete(name(stream))),
+        (600, 3000, |stream, _| commands::delete(name(stream))),
     ];
     for (streams, bytes, drop_data) in cases {
         let (dir, files) = (tempfile::tempdir().unwrap(), CountedFiles::default());
         let path = dir.path().join("store");
         let names = || (0..streams).map(|number| number.to_string());
         let store = files.open_store(&path);
-        apply(&store, [Op::Upgrade(RulesVersion::NEWEST)]);
+        apply(&store, [commands::upgrade(RulesVersion::NEWEST)]);
         let create = text_stream().with(message(&"x".repeat(bytes)));
-        apply(&store, names().map(|stream| Op::Create(name(&stream), create.clone())));
+        apply(
+            &store,
+            names().map(|stream| commands::create(name(&stream), create.clone())),
+        );
         apply(&store, names().map(|stream| drop_data(&stream, bytes)));
         drop(store);
 

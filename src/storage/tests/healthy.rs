@@ -4,22 +4,23 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use weir_storage::{
-    Batch, Command, DiskPressure, Moment, Op, Reclaimed, RedbOptions, RedbStorage, RulesVersion, Storage,
-};
+use weir_storage::command::Batch;
+use weir_storage::contract::{Maintenance as _, Queries as _};
+use weir_storage::{DiskPressure, Moment, Reclaimed, RedbOptions, RedbStorage, RulesVersion, Storage};
 
+use crate::commands;
 use crate::support::*;
 
 /// The keys of several tables begin with a stream's id, and some ids make their pages look like those of `rows`.
 #[test]
 fn trim_reports_no_damage_for_any_stream_id() {
     let mut store = Store::new(Kind::Redb);
-    store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+    store.apply(vec![commands::upgrade(RulesVersion::NEWEST)]);
     for number in 0..40 {
         let stream = number.to_string();
         store.created(&stream, text_stream().with(message("trimmed")));
-        store.apply(vec![Op::Append(name(&stream), text(&"kept".repeat(100)))]);
-        store.apply(vec![Op::Trim(name(&stream), offset(7))]);
+        store.apply(vec![commands::append(name(&stream), text(&"kept".repeat(100)))]);
+        store.apply(vec![commands::trim(name(&stream), offset(7))]);
         assert_healthy(&**store.storage());
         store.reopen();
         assert_healthy(&**store.storage());
@@ -30,19 +31,18 @@ fn trim_reports_no_damage_for_any_stream_id() {
 /// One round of everything that writes, frees, reuses or replaces pages.
 fn churn(store: &dyn Storage, round: u64) {
     let stream = |number: u64| name(&number.to_string());
-    let mut ops = vec![Op::Create(stream(round), text_stream())];
-    ops.extend((0..8).map(|_| Op::Append(stream(round), text(&"x".repeat(40_000)))));
-    ops.extend((0..70).map(|_| Op::Append(stream(round), text("small"))));
-    ops.extend(round.checked_sub(1).map(|old| Op::Trim(stream(old), offset(120_000))));
+    let mut ops = vec![commands::create(stream(round), text_stream())];
+    ops.extend((0..8).map(|_| commands::append(stream(round), text(&"x".repeat(40_000)))));
+    ops.extend((0..70).map(|_| commands::append(stream(round), text("small"))));
+    ops.extend(
+        round
+            .checked_sub(1)
+            .map(|old| commands::trim(stream(old), offset(120_000))),
+    );
     if round % 10 == 9 {
-        ops.extend((round - 9..round).map(|old| Op::Delete(stream(old))));
+        ops.extend((round - 9..round).map(|old| commands::delete(stream(old))));
     }
-    let at = Moment::default();
-    let batch = Batch {
-        commands: ops.into_iter().map(|op| Command { at, op }).collect(),
-        ..Batch::default()
-    };
-    store.apply(batch).unwrap();
+    store.apply(Batch::of(ops, Moment::default())).unwrap();
     store.replica().unwrap().flush().unwrap();
     while store.maintain().unwrap() {}
     if round % 2 == 1 {
@@ -70,7 +70,10 @@ fn scrub_during_writes_and_housekeeping_finds_no_damage() {
     };
     let (store, scrubs) = (RedbStorage::open(&options).unwrap(), AtomicUsize::new(0));
     store
-        .apply_one(Op::Upgrade(RulesVersion::NEWEST), Moment::default())
+        .apply(Batch {
+            durable: true,
+            ..Batch::of([commands::upgrade(RulesVersion::NEWEST)], Moment::default())
+        })
         .unwrap();
     thread::scope(|scope| {
         let writer = scope.spawn(|| {

@@ -1,12 +1,16 @@
 //! Writes that arrive in parts, and become visible all at once.
 
-use weir_protocol::import::{HAS_SEQUENCE_NUMBERS, Imported, Part};
+use weir_protocol::import::{Imported, Part};
+use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{
-    AppendError, CreateError, Fault, HeadError, Lifetime, ListRequest, Precondition, ReadError, ReadFrom, TailEvent,
-    Unmet, WriteError,
+    AppendFailure, CreateFailure, HeadFailure, Lifetime, ListRequest, Precondition, ReadFailure, ReadFrom, StreamFault,
+    TailEvent, Unmet, WriteError,
 };
-use weir_storage::{Applied, BEING_IMPORTED, ExtendedBatch, ExtendedOp, Op, Outcome, RulesVersion, retention};
+use weir_storage::RulesVersion;
+use weir_storage::command::{self, Applied, Command, Operation as _, Refusal, Reply, Target};
+use weir_storage::features::retention;
 
+use crate::commands;
 use crate::support::{
     ALL, AppendWords as _, CreateWords as _, Store, at, content_type, fork, json_stream, message, name, offset, text,
     text_stream, texts,
@@ -31,7 +35,8 @@ crate::suite! {
     earlier_rules_refuse,
 }
 
-const BUSY: Fault = Fault::Unavailable(BEING_IMPORTED);
+const BUSY: StreamFault = FaultReason::BeingImported.fault();
+const HAS_SEQUENCE_NUMBERS: CreateFailure = CreateFailure::ConfigMismatch(Mismatch::SequenceNumbers);
 
 fn part(start: u64, position: u64, text: &str) -> Part {
     let mut part = Part::new("id".to_owned(), offset(start), content_type("text/plain"));
@@ -51,21 +56,18 @@ fn into_current(store: &Store, mut part: Part) -> Part {
     part
 }
 
-fn apply_by(store: &Store, rules: RulesVersion, op: ExtendedOp) -> Applied {
-    let mut batch = ExtendedBatch::default();
-    batch.durable = true;
-    batch.commands = vec![(store.at(), Op::Upgrade(rules).into()), (store.at(), op)];
-    store.storage().apply_extended(batch).unwrap()
+fn apply_by(store: &Store, rules: RulesVersion, op: Command) -> Applied {
+    store.apply(vec![commands::upgrade(rules), op])
 }
 
 /// Also checks that watchers learn of a tail exactly when readers can see it.
-fn import(store: &Store, part: Part) -> Result<Imported, WriteError<CreateError>> {
+fn import(store: &Store, part: Part) -> Result<Imported, WriteError<CreateFailure>> {
     let tail = || store.head("a").ok().map(|head| head.next_offset);
     let mut announced = tail();
     let mut applied = apply_by(
         store,
         RulesVersion::NEWEST,
-        ExtendedOp::Import(name("a"), Box::new(part)),
+        command::Import::new(name("a"), part).into(),
     );
     for change in applied.changes {
         announced = match change.event {
@@ -74,19 +76,16 @@ fn import(store: &Store, part: Part) -> Result<Imported, WriteError<CreateError>
         };
     }
     assert_eq!(announced, tail());
-    match applied.outcomes.pop().unwrap() {
-        Outcome::If(written) => Ok(written.map_err(WriteError::Unmet)?.result.into_imported()?),
-        outcome => Ok(outcome.into_imported()?),
-    }
+    command::Import::output(Ok(applied.replies.remove(1))).map(|written| written.result)
 }
 
-fn cancel(store: &Store, id: &str) -> Result<(), CreateError> {
+fn cancel(store: &Store, id: &str) -> Result<(), CreateFailure> {
     let mut applied = apply_by(
         store,
         RulesVersion::NEWEST,
-        ExtendedOp::CancelImport(name("a"), id.into()),
+        command::CancelImport::new(name("a"), id.into()).into(),
     );
-    applied.outcomes.pop().unwrap().into_cancelled()
+    command::CancelImport::output(Ok(applied.replies.remove(1))).unwrap()
 }
 
 fn sweep_after(store: &mut Store, seconds: u64) {
@@ -99,7 +98,7 @@ fn sweep_after(store: &mut Store, seconds: u64) {
             ..retention::Sweep::default()
         });
     }
-    store.apply(vec![Op::Expire { cutoff, limit: 10 }, Op::Retention(limits)]);
+    store.apply(vec![commands::expire(cutoff, 10), limits.into()]);
     assert!(!store.storage().has_due(cutoff).unwrap(), "the sweep would never rest");
 }
 
@@ -119,12 +118,15 @@ fn new_stream_is_hidden_until_last_part(store: &mut Store) {
     first.is_snapshot = true;
     assert_eq!(import(store, first), Ok(Imported::new(offset(3), false)));
     store.reopen();
-    assert_eq!(store.head("a"), Err(HeadError::NotFound));
-    assert_eq!(store.read("a", ReadFrom::Start, ALL), Err(ReadError::NotFound));
+    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
+    assert_eq!(store.read("a", ReadFrom::Start, ALL), Err(ReadFailure::NotFound));
     assert!(listed_tails(store).is_empty());
-    assert_eq!(store.append("a", text("x")), Err(AppendError::NotFound));
+    assert_eq!(store.append("a", text("x")), Err(AppendFailure::NotFound));
     assert_eq!(store.create("a", text_stream()), Err(BUSY.into()));
-    assert_eq!(store.create("b", fork("a", None, 0)), Err(CreateError::SourceNotFound));
+    assert_eq!(
+        store.create("b", fork("a", None, 0)),
+        Err(CreateFailure::SourceNotFound)
+    );
 
     let mut second = last(part(0, 3, "two"));
     second.close = true;
@@ -132,7 +134,7 @@ fn new_stream_is_hidden_until_last_part(store: &mut Store) {
     sweep_after(store, 1000);
     store.reopen();
     assert_eq!(store.texts("a"), ["one", "two"]);
-    let head = store.storage().head_described(&name("a"), store.at()).unwrap();
+    let head = store.storage().head(&name("a"), store.at()).unwrap();
     assert_eq!(
         (head.closed, head.message_count, head.snapshot),
         (true, 2, Some(offset(0)))
@@ -147,7 +149,10 @@ fn trimmed_stream_keeps_offsets(store: &mut Store) {
     store.maintain();
     store.reopen();
     assert_eq!(texts(&store.read("a", at(103), ALL).unwrap()), ["two"]);
-    assert_eq!(store.read("a", at(3), ALL), Err(ReadError::OffsetTrimmed(offset(100))));
+    assert_eq!(
+        store.read("a", at(3), ALL),
+        Err(ReadFailure::OffsetTrimmed(offset(100)))
+    );
     assert_eq!(store.head("a").unwrap().total_bytes, 6);
     assert_eq!(store.texts("b"), ["one"]);
 }
@@ -169,7 +174,7 @@ fn repeated_and_early_parts_store_nothing(store: &mut Store) {
     json.content_type = content_type("application/json");
     assert_eq!(
         import(store, json),
-        Err(CreateError::ConfigMismatch("content type").into())
+        Err(CreateFailure::ConfigMismatch(Mismatch::ContentType).into())
     );
     import(store, last(part(0, 3, "two"))).unwrap();
     for part in [
@@ -193,13 +198,16 @@ fn completion_hides_parts_and_holds_off_writers(store: &mut Store) {
     store.reopen();
     assert_eq!(store.head("a").as_ref(), Ok(&before));
     assert_eq!(store.texts("a"), ["one"]);
-    assert_eq!(store.read("a", at(6), ALL), Err(ReadError::OffsetBeyondTail));
+    assert_eq!(store.read("a", at(6), ALL), Err(ReadFailure::OffsetBeyondTail));
     assert_eq!(listed_tails(store), [3]);
     assert_eq!(store.create("a", text_stream()).unwrap().next_offset, offset(3));
     assert_eq!(store.append("a", text("x")), Err(BUSY.into()));
     assert_eq!(store.close_stream("a"), Err(BUSY.into()));
-    let trimmed = store.apply(vec![Op::Trim(name("a"), offset(6))]);
-    assert_eq!(trimmed.outcomes, [Outcome::Trim(Err(BUSY.into()))]);
+    let trimmed = store.apply(vec![commands::trim(name("a"), offset(6))]);
+    assert_eq!(
+        trimmed.replies,
+        [Reply::Trim(Target::Unchecked.reply(Err(BUSY.into())))]
+    );
     store.created("b", fork("a", None, 0));
 
     import(store, last(part(3, 6, "six"))).unwrap();
@@ -211,12 +219,12 @@ fn completion_hides_parts_and_holds_off_writers(store: &mut Store) {
 
 fn existing_stream_is_never_overwritten(store: &mut Store) {
     for (create, what) in [
-        (json_stream(), "content type"),
-        (text_stream().closed(), "closed state"),
+        (json_stream(), Mismatch::ContentType),
+        (text_stream().closed(), Mismatch::ClosedState),
     ] {
         store.created("a", create);
         let refused = import(store, into_current(store, last(part(0, 0, "one"))));
-        assert_eq!(refused, Err(CreateError::ConfigMismatch(what).into()));
+        assert_eq!(refused, Err(CreateFailure::ConfigMismatch(what).into()));
         store.delete("a").unwrap();
     }
     store.created("a", text_stream());
@@ -229,7 +237,7 @@ fn existing_stream_is_never_overwritten(store: &mut Store) {
     store.delete("a").unwrap();
     assert_eq!(
         import(store, last(part(0, 0, "one"))),
-        Err(CreateError::NameHeld.into())
+        Err(CreateFailure::NameHeld.into())
     );
     assert_eq!(store.texts("b"), ["x"]);
 }
@@ -273,7 +281,7 @@ fn completion_of_messages_outlasts_discard(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("one")).unwrap();
     import(store, into_current(store, part(3, 3, "two"))).unwrap();
-    let refusal = CreateError::ConfigMismatch("unfinished import");
+    let refusal = CreateFailure::ConfigMismatch(Mismatch::UnfinishedImport);
     assert_eq!(cancel(store, "id"), Err(refusal.clone()));
     assert_eq!(
         import(store, into_current(store, last(part(6, 6, "x")))),
@@ -288,7 +296,7 @@ fn completion_of_messages_outlasts_discard(store: &mut Store) {
     store.created("b", fork("a", None, 0));
     store.delete("a").unwrap();
     import(store, last(part(9, 12, "end"))).unwrap_err();
-    assert_eq!(store.head("a"), Err(HeadError::Gone));
+    assert_eq!(store.head("a"), Err(HeadFailure::Gone));
 }
 
 fn stalled_completion_yields_to_writers(store: &mut Store) {
@@ -304,8 +312,17 @@ fn stalled_completion_yields_to_writers(store: &mut Store) {
         incarnation: None,
         tail: Some(offset(3)),
     };
-    let applied = store.apply(vec![Op::If(at_old_tail, Box::new(Op::Append(name("a"), text("x"))))]);
-    assert_eq!(applied.outcomes, [Outcome::If(Err(Unmet::Tail(offset(9))))]);
+    let applied = store.apply(vec![
+        command::Append {
+            precondition: Some(at_old_tail),
+            ..command::Append::new(name("a"), text("x"))
+        }
+        .into(),
+    ]);
+    assert_eq!(
+        applied.replies,
+        [Reply::Refused(Refusal::Unmet(Unmet::Tail(offset(9))))]
+    );
     store.append("a", text("x")).unwrap();
     import(store, last(part(3, 9, "end"))).unwrap_err();
     store.reopen();
@@ -313,7 +330,7 @@ fn stalled_completion_yields_to_writers(store: &mut Store) {
 
     import(store, into_current(store, part(10, 10, "ten"))).unwrap();
     store.pass_seconds(15);
-    store.apply(vec![Op::Trim(name("a"), offset(9))]);
+    store.apply(vec![commands::trim(name("a"), offset(9))]);
     assert_eq!(store.texts("a"), ["x", "ten"]);
 }
 
@@ -331,11 +348,11 @@ fn idle_completion_ends_with_its_parts(store: &mut Store) {
 fn completion_left_by_version_8_ends_after_upgrade(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("one").by("shop", 0, 0)).unwrap();
-    let op = ExtendedOp::Import(name("a"), Box::new(into_current(store, part(3, 3, "two"))));
+    let op = command::Import::new(name("a"), into_current(store, part(3, 3, "two"))).into();
     apply_by(store, RulesVersion::new(8).unwrap(), op);
     sweep_after(store, 1000);
     assert_eq!(store.append("a", text("x")), Err(BUSY.into()));
-    store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+    store.apply(vec![commands::upgrade(RulesVersion::NEWEST)]);
     store.append("a", text("x")).unwrap();
     assert_eq!(store.texts("a"), ["one", "two", "x"]);
 }
@@ -399,8 +416,8 @@ fn waiting_writer_renews_ttl(store: &mut Store) {
 }
 
 fn earlier_rules_refuse(store: &mut Store) {
-    let op = ExtendedOp::Import(name("a"), Box::new(last(part(0, 0, "one"))));
+    let op = command::Import::new(name("a"), last(part(0, 0, "one"))).into();
     let applied = apply_by(store, RulesVersion::new(7).unwrap(), op);
-    assert_eq!(applied.outcomes[1], Outcome::If(Err(Unmet::Unsupported)));
-    assert_eq!(store.head("a"), Err(HeadError::NotFound));
+    assert_eq!(applied.replies[1], Reply::Refused(Refusal::Unsupported));
+    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
 }

@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
-use weir_storage::subscriptions::{self, Bounds, Queue, STILL_DELETING, Selected, Selection, WAKE_BYTES};
-use weir_storage::{Op, Outcome, RulesVersion};
+use weir_storage::RulesVersion;
+use weir_storage::command::Reply;
+use weir_storage::features::subscriptions::{self, Bounds, Queue, Selected, Selection, WAKE_BYTES};
 use weir_subscription::{
     Ack, Acknowledge, Action, Claim, Code, Command, Config, Create, Deliver, Delivery, Linked, MAX_WAKE_STREAMS, Match,
-    Nothing, Notify, Refusal, Response, StreamPosition, StreamPositions, Subscription, Watched, Watching,
+    Nothing, Notify, Refusal, Response, STILL_DELETING, StreamPosition, StreamPositions, Subscription, Watched,
+    Watching,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::commands;
 use crate::support::{Kind, Store};
 
 const UNINDEXED: u32 = 6;
@@ -84,7 +87,8 @@ impl World {
     }
 
     fn upgrade(&self, version: u32) {
-        self.store.apply(vec![Op::Upgrade(RulesVersion::new(version).unwrap())]);
+        self.store
+            .apply(vec![commands::upgrade(RulesVersion::new(version).unwrap())]);
     }
 
     fn run(&mut self, action: Action) -> Result<Response, Refusal> {
@@ -94,10 +98,10 @@ impl World {
             second_draw: 0,
             action: Some(action),
         };
-        let mut batch = self.store.batch(vec![Op::Subscription(command)]);
+        let mut batch = self.store.batch(vec![command.into()]);
         batch.durable = false;
-        match self.store.storage().apply(batch).unwrap().outcomes.pop() {
-            Some(Outcome::Subscription(reply)) => reply.into_result(),
+        match self.store.storage().apply(batch).unwrap().replies.pop() {
+            Some(Reply::Subscription(reply)) => reply.into_result(),
             other => panic!("{other:?}"),
         }
     }

@@ -4,8 +4,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use weir_protocol::{Append, Lifetime, ReadFrom};
-use weir_storage::{Batch, Op};
+use weir_storage::command::Batch;
 
+use crate::commands;
 use crate::support::{
     ALL, AppendWords as _, CreateWords as _, Store, fork, json_messages, json_stream, message, name, text, text_stream,
     texts,
@@ -31,31 +32,28 @@ fn no_op_commands_write_nothing(store: &mut Store) {
     store.storage().checkpoint().unwrap();
     let before = store.files();
     let ops = vec![
-        Op::Create(name("a"), text_stream()),
-        Op::Create(name("a"), json_stream()),
-        Op::Create(name("c"), fork("none", None, 0)),
-        Op::Create(name("c"), fork("a", Some(99), 0)),
-        Op::Create(name("c"), fork("a", Some(0), 99)),
-        Op::Create(name("c"), fork("kept", None, 0)),
-        Op::Create(name("kept"), text_stream()),
-        Op::Append(name("none"), text("x")),
-        Op::Append(name("kept"), text("x")),
-        Op::Append(name("a"), crate::support::append("text/html", message("x"))),
-        Op::Append(name("a"), text("x").by("p", 1, 0)),
-        Op::Append(name("a"), text("x").by("p", 1, 5)),
-        Op::Append(name("a"), text("x").by("p", 0, 0)),
-        Op::Append(name("a"), text("x").by("p", 2, 1)),
-        Op::Append(name("a"), text("x").seq("4")),
-        Op::Append(name("b"), text("z")),
-        Op::Append(name("b"), Append::close()),
-        Op::Delete(name("none")),
-        Op::Delete(name("kept")),
-        Op::Touch(name("a")),
-        Op::Touch(name("none")),
-        Op::Expire {
-            cutoff: store.at(),
-            limit: 10,
-        },
+        commands::create(name("a"), text_stream()),
+        commands::create(name("a"), json_stream()),
+        commands::create(name("c"), fork("none", None, 0)),
+        commands::create(name("c"), fork("a", Some(99), 0)),
+        commands::create(name("c"), fork("a", Some(0), 99)),
+        commands::create(name("c"), fork("kept", None, 0)),
+        commands::create(name("kept"), text_stream()),
+        commands::append(name("none"), text("x")),
+        commands::append(name("kept"), text("x")),
+        commands::append(name("a"), crate::support::append("text/html", message("x"))),
+        commands::append(name("a"), text("x").by("p", 1, 0)),
+        commands::append(name("a"), text("x").by("p", 1, 5)),
+        commands::append(name("a"), text("x").by("p", 0, 0)),
+        commands::append(name("a"), text("x").by("p", 2, 1)),
+        commands::append(name("a"), text("x").seq("4")),
+        commands::append(name("b"), text("z")),
+        commands::append(name("b"), Append::close()),
+        commands::delete(name("none")),
+        commands::delete(name("kept")),
+        commands::touch(name("a")),
+        commands::touch(name("none")),
+        commands::expire(store.at(), 10),
     ];
     for op in ops {
         for durable in [false, true] {
@@ -103,13 +101,13 @@ fn housekeeping_changes_nothing(store: &mut Store) {
         let batch = Batch {
             durable: false,
             ..store.batch(vec![
-                Op::Append(
+                commands::append(
                     name("a"),
                     text(&format!("<{number}>"))
                         .by("p", number / 7, number % 7)
                         .seq(&seq(number)),
                 ),
-                Op::Append(name("b"), text("b").by("p", 0, number)),
+                commands::append(name("b"), text("b").by("p", 0, number)),
             ])
         };
         store.storage().apply(batch).unwrap();
@@ -152,13 +150,13 @@ fn housekeeping_changes_nothing(store: &mut Store) {
 fn readers_see_batches_atomically(store: &mut Store) {
     let both = |store: &Store, text_of: &str| {
         store.apply(vec![
-            Op::Append(name("a"), text(text_of)),
-            Op::Append(name("b"), text(text_of)),
+            commands::append(name("a"), text(text_of)),
+            commands::append(name("b"), text(text_of)),
         ]);
     };
     store.apply(vec![
-        Op::Create(name("a"), text_stream()),
-        Op::Create(name("b"), text_stream()),
+        commands::create(name("a"), text_stream()),
+        commands::create(name("b"), text_stream()),
     ]);
     let done = AtomicBool::new(false);
     let store = &*store;
@@ -207,7 +205,7 @@ fn reads_and_housekeeping_run_during_writes(store: &mut Store) {
             let append = text(&format!("<{number}>")).seq(&format!("{number:0250}"));
             let batch = Batch {
                 durable: number % 100 == 0,
-                ..store.batch(vec![Op::Append(name("a"), append)])
+                ..store.batch(vec![commands::append(name("a"), append)])
             };
             store.storage().apply(batch).unwrap();
         }

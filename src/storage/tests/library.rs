@@ -272,61 +272,6 @@ fn json_message_is_stored_as_one_value() {
 }
 
 #[test]
-fn released_trait_stores_no_wrong_json() {
-    let storage = MemoryStorage::new();
-    create(&storage, "a", JSON, Lifetime::Forever);
-    let payload = |text: &'static str| Payload::single(text.into()).unwrap();
-    let append = |text| {
-        let append = Append {
-            content_type: Some(content_type(JSON)),
-            payload: payload(text),
-            close: false,
-            ..Append::close()
-        };
-        weir_storage::Storage::append(&storage, &name("a"), append, after(0)).is_ok()
-    };
-    assert_eq!(["12", "{", "34"].map(append), [true, false, true]);
-    let fork = Create {
-        content_type: None,
-        lifetime: Lifetime::Forever,
-        payload: payload("56"),
-        closed: false,
-        fork: Some(ForkRequest {
-            source: name("a"),
-            offset: None,
-            sub_offset: 0,
-        }),
-    };
-    weir_storage::Storage::create_stream(&storage, &name("b"), fork.clone(), after(0)).unwrap();
-    assert_eq!(read(&storage, "b", after(0)), ["12", "34", "56"]);
-
-    // The source comes from the same batch.
-    let storage = MemoryStorage::new();
-    let source = Create {
-        content_type: Some(content_type(JSON)),
-        fork: None,
-        ..fork.clone()
-    };
-    let invalid = Create {
-        payload: payload("{"),
-        ..fork.clone()
-    };
-    let commands = [("a", source), ("b", fork), ("c", invalid)].map(|(stream, create)| weir_storage::Command {
-        at: after(0),
-        op: weir_storage::Op::Create(name(stream), create),
-    });
-    let batch = weir_storage::Batch {
-        commands: commands.into(),
-        applied: None,
-        durable: false,
-    };
-    weir_storage::Storage::apply(&storage, batch).unwrap();
-    let stored = storage.read(&name("b"), ReadFrom::Start, 100, after(0)).unwrap();
-    assert_eq!(stored.value.into_chunks().concat(), b"56,56,");
-    assert!(storage.head(&name("c"), after(0)).is_err());
-}
-
-#[test]
 fn json_that_an_earlier_release_has_stored_unframed_is_read_whole() {
     let storage = MemoryStorage::new();
     create(&storage, "a", JSON, Lifetime::Forever);

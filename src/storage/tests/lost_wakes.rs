@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 
 use weir_protocol::{Feature, Lifetime};
-use weir_storage::subscriptions::{Queue, REPAIR_ID, get, notes, queued, without_quiet_links};
-use weir_storage::{Op, Outcome, RulesVersion};
+use weir_storage::RulesVersion;
+use weir_storage::command::Reply;
+use weir_storage::features::subscriptions::{Queue, REPAIR_ID, get, notes, queued, without_quiet_links};
 use weir_subscription::{
     Ack, Acknowledge, Action, Claim, Command, Config, Create, Match, Nothing, Notification, Notify, Pattern, Response,
     StreamPosition, StreamPositions, Subscription, Unlink, Watched, Watcher, Watching,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::commands;
 use crate::support::{CreateWords as _, Kind, Store, fork, message, text, text_stream};
 
 const MATCHED: &str = "in/a";
@@ -56,7 +58,8 @@ impl World {
 
     fn upgrade(&mut self, version: u32) {
         self.version = version;
-        self.store.apply(vec![Op::Upgrade(RulesVersion::new(version).unwrap())]);
+        self.store
+            .apply(vec![commands::upgrade(RulesVersion::new(version).unwrap())]);
     }
 
     fn run(&mut self, key: &str, action: Action) -> Option<Response> {
@@ -67,8 +70,8 @@ impl World {
             second_draw: 0,
             action: Some(action),
         };
-        match self.store.apply(vec![Op::Subscription(command)]).outcomes.pop() {
-            Some(Outcome::Subscription(reply)) => reply.into_result().ok(),
+        match self.store.apply(vec![command.into()]).replies.pop() {
+            Some(Reply::Subscription(reply)) => reply.into_result().ok(),
             other => panic!("{other:?}"),
         }
     }
@@ -239,7 +242,7 @@ impl World {
             10 => {
                 self.store.pass_seconds(2);
                 let cutoff = self.store.at();
-                self.store.apply(vec![Op::Expire { cutoff, limit: 9 }]);
+                self.store.apply(vec![commands::expire(cutoff, 9)]);
             }
             11 => drop(self.work()),
             12 => self.link(stream),

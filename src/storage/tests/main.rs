@@ -6,8 +6,6 @@
 //! | `example_backend` | a fourth backend |
 //! | `contract` | each operation of the contract |
 //! | `library` | what a program gets: limits, refusals, renewals and the first program |
-//! | `released`, `released_example` | programs that use the released trait `Storage` |
-//! | `nesting` | released operations that wrap each other |
 //! | `create`, `append`, `producers`, `deletes`, `expiry`, `writer_timeouts`, `forks`, `imports` | writes, with every backend |
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
 //! | `trims` | what trims free and keep, and the precision of age limits |
@@ -31,15 +29,15 @@
 //! | `healthy` | no report of damage without a fault |
 //! | `model/` | random operations, compared with a simple model |
 //! | `crash/` | processes that are killed while they write |
-//! | `support`, `counted` | helpers; files that count reads and writes |
+//! | `support`, `commands`, `counted` | stores and requests; commands; files that count reads and writes |
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-#![allow(deprecated, reason = "most tests go through the released trait")]
 
 mod append;
 mod applications;
 mod batches;
 mod between;
+mod commands;
 mod contract;
 mod counted;
 mod crash;
@@ -61,14 +59,11 @@ mod lists;
 mod lost_wakes;
 mod many_links;
 mod model;
-mod nesting;
 mod pieces;
 mod producers;
 mod read_ahead;
 mod reads;
 mod recovery;
-mod released;
-mod released_example;
 mod split_rounds;
 mod splits;
 mod subscription_rules;

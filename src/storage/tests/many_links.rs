@@ -2,12 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use weir_storage::{Op, Outcome, RulesVersion, subscriptions};
+use weir_storage::RulesVersion;
+use weir_storage::command::Reply;
+use weir_storage::features::subscriptions;
 use weir_subscription::{
-    Ack, Acknowledge, Action, Claim, Command, Config, Create, Fence, MAX_TOLD, Match, Notify, Response, Rewatch, Seen,
-    SeenStreams, Subscription, Watching,
+    Ack, Acknowledge, Action, Claim, Command, Config, Create, Fence, MAX_TOLD, Match, Notify, Response, Rewatch,
+    StreamPosition, StreamPositions, Subscription, Watching,
 };
 
+use crate::commands;
 use crate::support::{Kind, Store};
 
 const ROUNDS: u32 = 20;
@@ -19,8 +22,8 @@ fn run(store: &Store, action: Action) -> Response {
         second_draw: 8,
         action: Some(action),
     };
-    match store.apply(vec![Op::Subscription(command)]).outcomes.pop() {
-        Some(Outcome::Subscription(reply)) => reply.into_result().unwrap(),
+    match store.apply(vec![command.into()]).replies.pop() {
+        Some(Reply::Subscription(reply)) => reply.into_result().unwrap(),
         other => panic!("{other:?}"),
     }
 }
@@ -28,12 +31,12 @@ fn run(store: &Store, action: Action) -> Response {
 /// The mean times of a note, a claim and an ack, with so many links.
 fn times(kind: Kind, links: usize) -> [Duration; 3] {
     let store = Store::new(kind);
-    store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+    store.apply(vec![commands::upgrade(RulesVersion::NEWEST)]);
     let streams: Vec<String> = (0..links).map(|number| format!("stream/{number:06}")).collect();
-    let seen = Seen {
+    let seen = StreamPosition {
         incarnation: 1,
         tail: 0,
-        ..Seen::default()
+        ..StreamPosition::default()
     };
     let config = Config {
         wake_stream: Some("wakes".to_owned()),
@@ -46,7 +49,7 @@ fn times(kind: Kind, links: usize) -> [Duration; 3] {
         ..Create::default()
     };
     run(&store, Action::Create(create));
-    let all: SeenStreams = streams.iter().map(|stream| (stream.clone(), seen)).collect();
+    let all: StreamPositions = streams.iter().map(|stream| (stream.clone(), seen)).collect();
     let found = Match {
         number: 7,
         found: all.clone(),
@@ -56,7 +59,7 @@ fn times(kind: Kind, links: usize) -> [Duration; 3] {
     let watching = Watching {
         number: 7,
         set: all,
-        moved: SeenStreams::default(),
+        moved: StreamPositions::default(),
     };
     run(&store, Action::Watching(watching));
     let mut times = [const { Vec::new() }; 3];
@@ -69,7 +72,7 @@ fn times(kind: Kind, links: usize) -> [Duration; 3] {
             times[at].push(began.elapsed());
             response
         };
-        let seen = Seen { tail: position, ..seen };
+        let seen = StreamPosition { tail: position, ..seen };
         let change = Notify {
             number: 7,
             stream: stream.clone(),
@@ -79,7 +82,7 @@ fn times(kind: Kind, links: usize) -> [Duration; 3] {
         timed(0, Action::Notify(change));
         let claim = Claim {
             worker: "w".to_owned(),
-            seen: SeenStreams::default(),
+            seen: StreamPositions::default(),
         };
         let Response::Subscription(claimed) = timed(1, Action::Claim(claim)) else {
             panic!("a claim has another answer");
@@ -95,14 +98,14 @@ fn times(kind: Kind, links: usize) -> [Duration; 3] {
                 position,
             }],
             done: true,
-            seen: SeenStreams::default(),
+            seen: StreamPositions::default(),
             is_callback: false,
         };
         assert_eq!(timed(2, Action::Acknowledge(said)), Response::NextWake(false));
         let watching = Watching {
             number: 7,
-            set: SeenStreams::from_iter([(stream, seen)]),
-            moved: SeenStreams::default(),
+            set: StreamPositions::from_iter([(stream, seen)]),
+            moved: StreamPositions::default(),
         };
         run(&store, Action::Watching(watching));
     }
@@ -135,9 +138,9 @@ fn responses_have_bounded_link_count() {
 
 fn check_link_counts(rules: RulesVersion, links_of_create: usize) {
     let store = Store::new(Kind::Memory);
-    store.apply(vec![Op::Upgrade(rules)]);
-    let links = |from: usize, to: usize| -> SeenStreams {
-        let stream = |number| (format!("stream/{number:06}"), Seen::default());
+    store.apply(vec![commands::upgrade(rules)]);
+    let links = |from: usize, to: usize| -> StreamPositions {
+        let stream = |number| (format!("stream/{number:06}"), StreamPosition::default());
         (from..to).map(stream).collect()
     };
     let create = |config| {
@@ -153,7 +156,7 @@ fn check_link_counts(rules: RulesVersion, links_of_create: usize) {
     let watching = Watching {
         number: 7,
         set: all,
-        moved: SeenStreams::default(),
+        moved: StreamPositions::default(),
     };
     run(&store, Action::Watching(watching));
     let counts = |found: &Subscription| (found.links.len(), found.link_count());
@@ -178,7 +181,7 @@ fn check_link_counts(rules: RulesVersion, links_of_create: usize) {
         second_draw: 8,
         action: Some(Action::Create(Create::default())),
     };
-    store.apply(vec![Op::Subscription(other)]);
+    store.apply(vec![other.into()]);
     let page = subscriptions::list(storage, "", None, 9).unwrap();
     assert_eq!((page.subscriptions.len(), page.more), (1, true));
     let page = subscriptions::list(storage, "", Some("s"), 9).unwrap();

@@ -1,23 +1,19 @@
 //! A checkpoint is synced in pieces, so that the journal's writes do not queue behind all of it.
 
-use weir_storage::{Op, RedbStorage, Storage as _};
+use weir_storage::command::Batch;
+use weir_storage::contract::Maintenance as _;
+use weir_storage::{RedbStorage, Storage as _};
 
+use crate::commands;
 use crate::counted::CountedFiles;
 use crate::support::{BEGIN, CreateWords as _, message, name, text_stream};
 
 /// Stores 4 MiB in the memtable.
 fn create(store: &RedbStorage, stream: &str) {
     let create = text_stream().with(message(&"x".repeat(4 << 20)));
-    let command = weir_storage::Command {
-        at: BEGIN.into(),
-        op: Op::Create(name(stream), create),
-    };
-    let batch = weir_storage::Batch {
-        commands: vec![command],
-        applied: None,
-        durable: false,
-    };
-    store.apply(batch).unwrap();
+    store
+        .apply(Batch::of([commands::create(name(stream), create)], BEGIN.into()))
+        .unwrap();
 }
 
 #[test]

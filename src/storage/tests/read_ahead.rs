@@ -1,8 +1,10 @@
 //! An export of a cold store announces its reads, so that they overlap.
 
 use bytes::Bytes;
-use weir_storage::{Op, RulesVersion, Storage as _};
+use weir_storage::contract::{Maintenance as _, Queries as _};
+use weir_storage::{RulesVersion, Storage as _};
 
+use crate::commands;
 use crate::counted::CountedFiles;
 use crate::damage::apply;
 use crate::support::{CreateWords as _, message, name, text_stream};
@@ -14,10 +16,10 @@ fn export_waits_for_few_of_its_reads() {
         let (dir, files) = (tempfile::tempdir().unwrap(), CountedFiles::default());
         let path = dir.path().join("store");
         let store = files.open_store(&path);
-        apply(&store, [Op::Upgrade(RulesVersion::NEWEST)]);
+        apply(&store, [commands::upgrade(RulesVersion::NEWEST)]);
         let create = text_stream().with(message(&"x".repeat(message_bytes)));
         let names = (0..streams).map(|number| name(&format!("{number:x<name_bytes$}")));
-        apply(&store, names.map(|name| Op::Create(name, create.clone())));
+        apply(&store, names.map(|name| commands::create(name, create.clone())));
         drop(store);
 
         let store = files.open_store(&path);

@@ -5,10 +5,12 @@ use std::path::Path;
 use bytes::Bytes;
 use proptest::prelude::*;
 use weir_protocol::ReadFrom;
-use weir_storage::{Batch, Op, Storage, StorageError};
+use weir_storage::command::{Batch, Command};
+use weir_storage::{Storage, StorageError};
 
 use crate::model::{World, seen};
 use crate::support::{AppendWords as _, CreateWords as _, Kind, Store, fork, message, name, text, text_stream};
+use crate::{commands, support};
 
 /// A store of the file backend, and the model's state after each of its batches.
 struct History {
@@ -30,7 +32,7 @@ impl History {
 
     fn whole(durable: bool) -> Self {
         let mut history = Self::without_last(durable);
-        history.batch(vec![Op::Append(name("f"), text("last").closing())]);
+        history.batch(vec![commands::append(name("f"), text("last").closing())]);
         history
     }
 
@@ -41,22 +43,22 @@ impl History {
             durable,
         };
         history.batch(vec![
-            Op::Create(name("a"), text_stream()),
-            Op::Create(name("b"), text_stream()),
+            commands::create(name("a"), text_stream()),
+            commands::create(name("b"), text_stream()),
         ]);
         for number in 0..4 {
             history.batch(vec![
-                Op::Append(name("a"), text(&format!("a{number}")).by("p", 0, number)),
-                Op::Append(name("b"), text(&"b".repeat(50)).seq(&number.to_string())),
+                commands::append(name("a"), text(&format!("a{number}")).by("p", 0, number)),
+                commands::append(name("b"), text(&"b".repeat(50)).seq(&number.to_string())),
             ]);
         }
         history.batch(vec![
-            Op::Create(name("f"), fork("a", Some(3), 1).with(message("fork"))),
-            Op::Delete(name("a")),
+            commands::create(name("f"), fork("a", Some(3), 1).with(message("fork"))),
+            commands::delete(name("a")),
         ]);
         history.batch(vec![
-            Op::Delete(name("b")),
-            Op::Create(name("b"), text_stream().with(message("new"))),
+            commands::delete(name("b")),
+            commands::create(name("b"), text_stream().with(message("new"))),
         ]);
         history
     }
@@ -68,15 +70,15 @@ impl History {
         history
     }
 
-    fn batch(&mut self, ops: Vec<Op>) {
+    fn batch(&mut self, ops: Vec<Command>) {
         let mut world = self.worlds.last().unwrap().clone();
         let batch = Batch {
             applied: Some(Bytes::from(self.worlds.len().to_string())),
             durable: self.durable,
             ..self.store.batch(ops)
         };
-        for command in &batch.commands {
-            world.apply(command);
+        for (at, command) in &batch.commands {
+            world.apply(*at, command);
         }
         self.store.storage().apply(batch).unwrap();
         self.worlds.push(world);
@@ -120,8 +122,9 @@ impl History {
     /// Whether a stream has its state after this batch.
     fn stands_at(&self, batch: usize, storage: &dyn Storage, stream: &str) -> bool {
         let (name, now, world) = (name(stream), self.store.at(), &self.worlds[batch]);
-        let read = storage.read(&name, ReadFrom::Start, u64::MAX, now).map(seen);
-        storage.head(&name, now) == world.head(&name, now) && read == world.read(&name, ReadFrom::Start, u64::MAX, now)
+        let read = support::read(storage, &name, ReadFrom::Start, u64::MAX, now).map(seen);
+        support::head(storage, &name, now) == world.head(&name, now)
+            && read == world.read(&name, ReadFrom::Start, u64::MAX, now)
     }
 
     fn last(&self) -> usize {

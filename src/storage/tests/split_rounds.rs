@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use weir_protocol::{Lifetime, slot};
-use weir_storage::retention::{self, GroupPolicies, Limits, Policy, PolicyState, Sweep};
-use weir_storage::split::{Command, Phase, Plan, SlotSet, Step};
-use weir_storage::{
-    ChildProgress, ChildStore, ExtendedBatch, ExtendedOp, Op, RedbOptions, RedbStorage, Retain, RulesVersion,
-    Storage as _,
-};
-use weir_subscription::{Action, Config, Nothing, Seen, Watcher};
+use weir_storage::command::{self, Batch};
+use weir_storage::contract::Maintenance as _;
+use weir_storage::features::retention::{self, GroupPolicies, Limits, Policy, PolicyState, Sweep};
+use weir_storage::features::split::{Command, Phase, Plan, SlotSet, Step};
+use weir_storage::{ChildProgress, ChildStore, RedbOptions, RedbStorage, Retain, RulesVersion, Storage as _};
+use weir_subscription::{Action, Config, Nothing, StreamPosition, Watcher};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
+use crate::commands;
 use crate::counted::CountedFiles;
 use crate::splits::{Child, ID, fence, finish_phase, leaving, named, prepare, verify};
 use crate::support::{AppendWords as _, BEGIN, CreateWords as _, fork, message, name, offset, text, text_stream};
@@ -38,17 +38,17 @@ fn change_stream(parent: &mut Tiered, draws: &mut Draws) {
     let stream = draws.stream();
     let tail = parent.store.head(&stream).map_or(0, |head| head.next_offset.position());
     let op = match draws.below(16) {
-        0..=2 => Op::Create(name(&stream), text_stream().with(message("first"))),
-        3 => Op::Create(name(&stream), text_stream().lasting(Lifetime::Ttl(20))),
-        4..=5 => Op::Create(name(&stream), fork(&draws.stream(), None, 0)),
+        0..=2 => commands::create(name(&stream), text_stream().with(message("first"))),
+        3 => commands::create(name(&stream), text_stream().lasting(Lifetime::Ttl(20))),
+        4..=5 => commands::create(name(&stream), fork(&draws.stream(), None, 0)),
         6..=9 => {
             let producer = draws.below(3).to_string();
-            Op::Append(name(&stream), text("a message").by(&producer, draws.0, 0))
+            commands::append(name(&stream), text("a message").by(&producer, draws.0, 0))
         }
-        10..=11 => Op::Trim(name(&stream), offset(draws.below(tail + 1))),
-        12 => Op::Delete(name(&stream)),
+        10..=11 => commands::trim(name(&stream), offset(draws.below(tail + 1))),
+        12 => commands::delete(name(&stream)),
         // If a trim comes between two of these, their release leaves a pin behind.
-        13..=14 => Op::Retain(Retain {
+        13..=14 => commands::retain(Retain {
             request: fork(&stream, None, 0).fork.unwrap(),
             content_type: None,
             lifetime: Lifetime::Forever,
@@ -59,7 +59,7 @@ fn change_stream(parent: &mut Tiered, draws: &mut Draws) {
         _ => {
             for reference in parent.store.replica().references(None, 100).unwrap().references {
                 if reference.fork_id == 1 {
-                    parent.apply(Op::Release(reference));
+                    parent.apply(command::Release(reference));
                 }
             }
             return;
@@ -86,23 +86,23 @@ fn install_policies(parent: &mut Tiered, draws: &mut Draws) {
         state.each_child = prefix.ends_with('*');
         policies.states.push(state);
     }
-    parent.apply(ExtendedOp::Install(Box::new(policies), 3));
+    parent.apply(command::Install { policies, scan: 3 });
 }
 
 fn sweep(parent: &mut Tiered) {
     parent.store.pass_seconds(7);
     let cutoff = parent.store.at();
-    parent.apply(Op::Expire { cutoff, limit: 10 });
+    parent.apply(commands::expire(cutoff, 10));
     let due = retention::due(&**parent.store.storage(), parent.store.now, 3).unwrap();
     let sweeps = due.iter().map(|stream| Sweep {
         stream: stream.to_string(),
         ..Sweep::default()
     });
-    parent.apply(Op::Retention(retention::Command {
+    parent.apply(retention::Command {
         install: None,
         scan: 3,
         sweeps: sweeps.collect(),
-    }));
+    });
 }
 
 fn change_subscription(parent: &mut Tiered, draws: &mut Draws) {
@@ -116,7 +116,7 @@ fn change_subscription(parent: &mut Tiered, draws: &mut Draws) {
                     lease_ttl_ms: 1000,
                     ..Config::default()
                 },
-                seen: vec![Seen::default()],
+                seen: vec![StreamPosition::default()],
                 ..weir_subscription::Create::default()
             };
             (id, Action::Create(create))
@@ -126,18 +126,18 @@ fn change_subscription(parent: &mut Tiered, draws: &mut Draws) {
             let watcher = Watcher {
                 id,
                 number: 7,
-                seen: Seen::default(),
+                seen: StreamPosition::default(),
                 matched: None,
             };
             (draws.stream(), Action::Watch(watcher))
         }
     };
-    parent.apply(Op::Subscription(weir_subscription::Command {
+    parent.apply(weir_subscription::Command {
         key,
         draw: 7,
         second_draw: 8,
         action: Some(action),
-    }));
+    });
 }
 
 fn change(parent: &mut Tiered, draws: &mut Draws) {
@@ -196,10 +196,8 @@ fn child_that_follows_random_changes_is_the_same_as_one_built_behind_the_fence()
     assert_eq!(hashes.digest(), 5_449_729_083_632_015_420);
 }
 
-fn apply(store: &RedbStorage, ops: impl IntoIterator<Item = ExtendedOp>) {
-    let mut batch = ExtendedBatch::default();
-    batch.commands.extend(ops.into_iter().map(|op| (BEGIN.into(), op)));
-    store.apply_extended(batch).unwrap();
+fn apply(store: &RedbStorage, ops: impl IntoIterator<Item = command::Command>) {
+    store.apply(Batch::of(ops, BEGIN.into())).unwrap();
 }
 
 #[test]
@@ -209,10 +207,10 @@ fn copy_writes_in_key_order_and_fence_costs_only_the_changes() {
     let (parent_files, child_files) = (CountedFiles::default(), CountedFiles::default());
     let parent = parent_files.open_store(&dir.path().join("parent"));
     let reply = |number: u64| format!("replies/{:016x}", xxh3_64(&number.to_le_bytes()));
-    let append = |number, seq| Op::Append(name(&reply(number)), text(&"x".repeat(500)).by("backend", 0, seq)).into();
-    let step = |step| ExtendedOp::Split(Box::new(Command::new(ID, step)));
-    apply(&parent, [Op::Upgrade(RulesVersion::NEWEST).into()]);
-    let create = |number| Op::Create(name(&reply(number)), text_stream().lasting(Lifetime::Ttl(1 + number))).into();
+    let append = |number, seq| commands::append(name(&reply(number)), text(&"x".repeat(500)).by("backend", 0, seq));
+    let step = |step| command::Command::from(Command::new(ID, step));
+    apply(&parent, [commands::upgrade(RulesVersion::NEWEST)]);
+    let create = |number| commands::create(name(&reply(number)), text_stream().lasting(Lifetime::Ttl(1 + number)));
     apply(
         &parent,
         (0..STREAMS).flat_map(|number| [create(number), append(number, 0)]),
@@ -228,7 +226,7 @@ fn copy_writes_in_key_order_and_fence_costs_only_the_changes() {
     };
     let mut child = ChildStore::begin(&options, Arc::new(child_files.clone()), ID).unwrap();
     let mut round = || loop {
-        match parent.replica().unwrap().build_child(&mut child).unwrap() {
+        match child.advance(&parent).unwrap() {
             ChildProgress::Copying => {}
             progress => break progress,
         }

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use weir_protocol::slot;
-use weir_protocol::{CreateError, Lifetime, ListRequest, ReadFrom, Timestamp};
-use weir_storage::retention::{self, Policy, PolicySet, Totals};
-use weir_storage::split::{Built, Command, Phase, Plan, REFUSED, SOURCE_MOVED, SlotSet, Step, WRONG_GROUP};
-use weir_storage::{
-    ChildProgress, ChildStore, ExportVerifier, ExtendedOp, Moment, Op, Outcome, RealFiles, RedbOptions, RulesVersion,
-    tier,
-};
+use weir_protocol::{CreateFailure, Lifetime, ListRequest, ReadFrom, Timestamp, slot};
+use weir_storage::command::{self, Operation as _, Refusal, Reply, Target, WriteReply};
+use weir_storage::features::retention::{self, Policy, PolicySet, Totals};
+use weir_storage::features::split::{Built, Command, Phase, Plan, SOURCE_MOVED, SlotSet, Step, WRONG_GROUP};
+use weir_storage::features::{forks, tier};
+use weir_storage::{ChildProgress, ChildStore, ExportVerifier, Moment, RealFiles, RedbOptions, RulesVersion};
 
+use crate::commands;
 use crate::support::{
     ALL, AppendWords, CreateWords, Kind, Store, assert_healthy, fork, message, name, offset, text, text_stream, texts,
 };
@@ -32,7 +31,7 @@ pub(crate) fn named(prefix: &str, leaves: bool) -> String {
 }
 
 fn step(parent: &mut Tiered, step: Step) -> Option<Phase> {
-    parent.apply(ExtendedOp::Split(Box::new(Command::new(ID, step))));
+    parent.apply(Command::new(ID, step));
     parent.store.replica().ownership().phase()
 }
 
@@ -52,8 +51,11 @@ pub(crate) fn fence(parent: &mut Tiered) {
 }
 
 fn create(parent: &mut Tiered, stream: &str, first: &str) {
-    let created = parent.apply(Op::Create(name(stream), text_stream().with(message(first))));
-    assert!(matches!(created, Outcome::Create(Ok(_))), "{created:?}");
+    let created = parent.apply(commands::create(name(stream), text_stream().with(message(first))));
+    assert!(
+        matches!(created, Reply::Create(WriteReply { result: Ok(_), .. })),
+        "{created:?}"
+    );
 }
 
 /// A child that is being built.
@@ -72,7 +74,7 @@ impl Child {
     }
 
     pub(crate) fn step(&mut self, parent: &Tiered) -> ChildProgress {
-        parent.store.replica().build_child(&mut self.1).unwrap()
+        self.1.advance(parent.store.replica()).unwrap()
     }
 
     fn round(&mut self, parent: &Tiered) -> ChildProgress {
@@ -92,7 +94,7 @@ impl Child {
         self.1.finish(Bytes::from_static(b"first")).unwrap();
         self.0.open();
         let mut child = Tiered::new(RulesVersion::NEWEST);
-        let needed = parent.store.replica().scan_leaving(None).unwrap().objects;
+        let needed = tier::scan_leaving(parent.store.replica(), None).unwrap().objects;
         child.bucket = (needed.iter().map(|id| (id.in_child(ID, 0), parent.bucket[id].clone()))).collect();
         child.store = self.0;
         verify(&child.store);
@@ -154,7 +156,10 @@ fn child_has_all_pages_of_producers() {
     create(&mut parent, &stream, "x");
     let append_all = |group: &mut Tiered| {
         for producer in 0..4200 {
-            group.apply(Op::Append(name(&stream), text("x").by(&producer.to_string(), 0, 0)));
+            group.apply(commands::append(
+                name(&stream),
+                text("x").by(&producer.to_string(), 0, 0),
+            ));
         }
         group.store.head(&stream).unwrap().next_offset
     };
@@ -170,26 +175,26 @@ fn child_is_identical_whenever_copied() {
     for stream in [&grows, &trimmed, &deleted, &tiered, &large, &stays] {
         create(&mut parent, stream, "one");
     }
-    (0..20).for_each(|_| drop(parent.apply(Op::Append(name(&large), text(&chunk)))));
+    (0..20).for_each(|_| drop(parent.apply(commands::append(name(&large), text(&chunk)))));
     prepare(&mut parent);
     finish_phase(&mut parent, Phase::Converting);
     let mut early = Child::begin();
     assert_eq!(early.round(&parent), ChildProgress::Round((20 << 20) + 15));
 
-    parent.apply(Op::Trim(name(&large), offset(3 + (19 << 20))));
-    parent.apply(Op::Delete(name(&deleted)));
+    parent.apply(commands::trim(name(&large), offset(3 + (19 << 20))));
+    parent.apply(commands::delete(name(&deleted)));
     parent.offload();
     for stream in [&grows, &trimmed] {
-        parent.apply(Op::Append(name(stream), text("two").by("p", 0, 0)));
+        parent.apply(commands::append(name(stream), text("two").by("p", 0, 0)));
     }
     assert_eq!(early.round(&parent), ChildProgress::Round(6));
-    parent.apply(Op::Trim(name(&trimmed), offset(3)));
-    parent.apply(Op::Append(name(&grows), text("three")));
+    parent.apply(commands::trim(name(&trimmed), offset(3)));
+    parent.apply(commands::append(name(&grows), text("three")));
     fence(&mut parent);
     let (mut child, _) = early.finish(&parent);
 
     // The parent keeps serving its remaining slots.
-    parent.apply(Op::Delete(name(&stays)));
+    parent.apply(commands::delete(name(&stays)));
     create(&mut parent, &stays, "again");
     let (late, _) = Child::begin().finish(&parent);
     assert_eq!(verify(&child.store), verify(&late.store));
@@ -200,7 +205,9 @@ fn child_is_identical_whenever_copied() {
         ["onetwothree", "two", "one"]
     );
     assert_eq!(read(&child, &large), chunk);
-    let Outcome::Append(Ok(again)) = child.apply(Op::Append(name(&grows), text("two").by("p", 0, 0))) else {
+    let Reply::Append(WriteReply { result: Ok(again), .. }) =
+        child.apply(commands::append(name(&grows), text("two").by("p", 0, 0)))
+    else {
         panic!("the append failed");
     };
     assert!(again.producer.unwrap().duplicate);
@@ -214,7 +221,7 @@ fn child_is_identical_whenever_copied() {
     assert_eq!((listed(&parent), parent.state().objects), (vec![stays], 0));
     verify(&parent.store);
     for stream in listed(&child) {
-        child.apply(Op::Delete(name(&stream)));
+        child.apply(commands::delete(name(&stream)));
     }
     child.collect(100);
     assert_eq!(
@@ -231,19 +238,16 @@ fn fence_refuses_leaving_slots_until_abort() {
     prepare(&mut parent);
     finish_phase(&mut parent, Phase::Converting);
     fence(&mut parent);
-    let expire = Op::Expire {
-        cutoff: parent.store.at(),
-        limit: 1,
-    };
+    let expire = commands::expire(parent.store.at(), 1);
     for op in [
-        Op::Create(name(&leaves), text_stream()),
-        Op::Append(name(&leaves), text("two")),
-        Op::Delete(name(&leaves)),
-        Op::Retention(retention::Command::default()),
-        Op::Tier(Box::default()),
+        commands::create(name(&leaves), text_stream()),
+        commands::append(name(&leaves), text("two")),
+        commands::delete(name(&leaves)),
+        retention::Command::default().into(),
+        tier::Command::default().into(),
         expire,
     ] {
-        assert_eq!(parent.apply(op), REFUSED);
+        assert_eq!(parent.apply(op), Reply::Refused(Refusal::WrongGroup));
     }
     assert_eq!(parent.store.head(&leaves), Err(WRONG_GROUP.into()));
     assert!(
@@ -253,8 +257,11 @@ fn fence_refuses_leaving_slots_until_abort() {
             .try_head(&name(&leaves), parent.store.at())
             .is_none()
     );
-    let refused = Outcome::Create(Err(CreateError::Fault(SOURCE_MOVED)));
-    assert_eq!(parent.apply(Op::Create(name(&stays), fork(&leaves, None, 0))), refused);
+    let refused = Reply::Create(Target::Unchecked.reply(Err(CreateFailure::Fault(SOURCE_MOVED))));
+    assert_eq!(
+        parent.apply(commands::create(name(&stays), fork(&leaves, None, 0))),
+        refused
+    );
     create(&mut parent, &stays, "one");
     parent.store.reopen();
     assert_eq!(
@@ -279,15 +286,18 @@ fn separated_forks_keep_sources_and_drop_releases_none() {
     let (source, across, back, new) = (named("s", false), named("a", true), named("b", false), named("n", true));
     create(&mut parent, &source, "one");
     let expiring = fork(&source, None, 0).lasting(Lifetime::Ttl(5)).with(message("two"));
-    parent.apply(Op::Create(name(&across), expiring));
-    parent.apply(Op::Create(
+    parent.apply(commands::create(name(&across), expiring));
+    parent.apply(commands::create(
         name(&back),
         fork(&across, None, 0).lasting(Lifetime::Ttl(500)),
     ));
     prepare(&mut parent);
     finish_phase(&mut parent, Phase::Converting);
-    parent.apply(Op::Create(name(&new), fork(&source, None, 0).lasting(Lifetime::Ttl(5))));
-    parent.apply(Op::Trim(name(&source), offset(3)));
+    parent.apply(commands::create(
+        name(&new),
+        fork(&source, None, 0).lasting(Lifetime::Ttl(5)),
+    ));
+    parent.apply(commands::trim(name(&source), offset(3)));
     fence(&mut parent);
     let (mut child, _) = Child::begin().finish(&parent);
     let references = |group: &Tiered| group.store.replica().references(None, 10).unwrap().references;
@@ -295,12 +305,15 @@ fn separated_forks_keep_sources_and_drop_releases_none() {
         .into_iter()
         .find(|reference| reference.fork == name(&new))
         .unwrap();
-    assert_eq!(parent.apply(Op::Probe(held.clone())), REFUSED);
-    assert!(matches!(child.apply(Op::Probe(held.clone())), Outcome::Probe(probed) if probed.exists));
+    assert_eq!(
+        parent.apply(command::Probe(held.clone())),
+        Reply::Refused(Refusal::WrongGroup)
+    );
+    assert!(matches!(child.apply(command::Probe(held.clone())), Reply::Probe(probed) if probed.exists));
 
     step(&mut parent, Step::Drop(1));
     let cutoff = Moment::from(Timestamp::from_millis(parent.store.now.as_millis() + 10_000));
-    parent.apply(Op::Expire { cutoff, limit: 10 });
+    parent.apply(commands::expire(cutoff, 10));
     finish_phase(&mut parent, Phase::Dropping);
     assert_eq!(parent.store.replica().outbox(10).unwrap(), []);
     assert_eq!((references(&parent).len(), references(&child).len()), (2, 1));
@@ -314,7 +327,7 @@ fn separated_forks_keep_sources_and_drop_releases_none() {
     let fetched = (parent.store.replica()).fetch(&place, offset(0), ALL, &tier::Blocks::default());
     assert!(matches!(fetched, Ok(weir_storage::Fetched::Messages { next_offset, .. }) if next_offset == offset(3)));
 
-    child.apply(Op::Expire { cutoff, limit: 10 });
+    child.apply(commands::expire(cutoff, 10));
     assert_eq!(child.store.replica().outbox(10).unwrap(), [held]);
     verify(&parent.store);
 }
@@ -324,16 +337,14 @@ fn parent_with_fork(seconds_later: u64) -> Tiered {
     let mut parent = Tiered::new(RulesVersion::NEWEST);
     create(&mut parent, &named("s", false), "one");
     let forked = fork(&named("s", false), None, 0).with(message("two"));
-    parent.apply(Op::Create(name(&named("f", true)), forked));
+    parent.apply(commands::create(name(&named("f", true)), forked));
     parent.store.now = Timestamp::from_millis(parent.store.now.as_millis() + seconds_later * 1000);
     parent
 }
 
-fn probed(outcome: Outcome) -> bool {
-    let Outcome::Probe(probed) = outcome else {
-        panic!("{outcome:?}")
-    };
-    probed.exists
+/// Whether the source has what the fork inherits.
+fn attached(reply: Reply) -> bool {
+    command::Attach::output(Ok(reply)).unwrap()
 }
 
 /// As after a recovery in which the child has survived, and the parent is from before the split.
@@ -343,35 +354,42 @@ fn parent_that_is_split_again_finds_the_forks_of_the_first_child() {
     let mut parent = parent_with_fork(90);
     split(&mut parent);
     let held = parent.store.replica().references(None, 10).unwrap().references;
-    assert!(probed(child.apply(Op::Probe(held[0].clone()))));
+    assert!(matches!(child.apply(command::Probe(held[0].clone())), Reply::Probe(probed) if probed.exists));
 }
 
 #[test]
 fn fork_is_attached_to_its_source_again_or_keeps_its_own_bytes() {
     let mut parent = parent_with_fork(0);
     let mut child = split(&mut parent);
-    let inheritances = |child: &Tiered| child.store.replica().scan_inheritances(None).unwrap().forks;
+    let inheritances = |child: &Tiered| {
+        child
+            .store
+            .replica()
+            .scan(|view| forks::scan_inheritances(view, None))
+            .unwrap()
+            .forks
+    };
     let [inherited] = &inheritances(&child)[..] else {
         panic!()
     };
-    let attach = || ExtendedOp::Attach(Box::new(inherited.clone()));
+    let attach = || command::Command::from(command::Attach(inherited.clone()));
     let mut in_conflict = inherited.clone();
     in_conflict.must_be_known = true;
-    let attach_known = || ExtendedOp::Attach(Box::new(in_conflict.clone()));
-    assert!(probed(parent.apply(attach_known())));
+    let attach_known = || command::Command::from(command::Attach(in_conflict.clone()));
+    assert!(attached(parent.apply(attach_known())));
     // The source's group is from before the fork. In another history, its bytes may not be those of the fork.
-    parent.apply(Op::Release(inherited.reference.clone()));
-    assert!(!probed(parent.apply(attach_known())));
-    assert!(probed(parent.apply(attach())) && probed(parent.apply(attach())));
+    parent.apply(command::Release(inherited.reference.clone()));
+    assert!(!attached(parent.apply(attach_known())));
+    assert!(attached(parent.apply(attach())) && attached(parent.apply(attach())));
     let held = parent.store.replica().references(None, 10).unwrap().references;
     assert_eq!(held, std::slice::from_ref(&inherited.reference));
 
     // It is from before the inherited bytes, or has lost the source.
     let mut shorter = Tiered::new(RulesVersion::NEWEST);
-    assert!(!probed(shorter.apply(attach())));
+    assert!(!attached(shorter.apply(attach())));
     create(&mut shorter, &named("s", false), "o");
-    assert!(!probed(shorter.apply(attach())));
-    child.apply(ExtendedOp::Detach(Box::new(inherited.reference.clone())));
+    assert!(!attached(shorter.apply(attach())));
+    child.apply(command::Detach(inherited.reference.clone()));
     assert_eq!(inheritances(&child), []);
     let own = child.read(&name(&named("f", true)), ReadFrom::Start, ALL).unwrap();
     assert_eq!(texts(&own).concat(), "two");
@@ -386,11 +404,11 @@ fn quota_counts_each_stream_once_from_drop_on() {
         max_streams: Some(10),
         ..Policy::default()
     }];
-    parent.apply(Op::Retention(retention::Command {
+    parent.apply(retention::Command {
         install: Some(PolicySet { revision: 1, policies }),
         scan: 10,
         sweeps: Vec::new(),
-    }));
+    });
     create(&mut parent, &named("a", true), "1");
     create(&mut parent, &named("b", true), "22");
     create(&mut parent, &named("a", false), "4444");
@@ -414,7 +432,7 @@ fn fork_ids_differ_for_short_names_and_close_stream_ids() {
     let names = (10..1000).map(|number| number.to_string());
     let forks = Vec::from_iter(names.filter(|name| leaving().contains(slot::of_name(name))));
     for stream in &forks {
-        parent.apply(Op::Create(name(stream), fork(&source, None, 0)));
+        parent.apply(commands::create(name(stream), fork(&source, None, 0)));
     }
     prepare(&mut parent);
     finish_phase(&mut parent, Phase::Converting);
@@ -431,7 +449,10 @@ fn abort_extends_ttls_by_pause() {
     };
     let streams = [("a", true, 5), ("b", true, 1), ("c", false, 5)].map(|(prefix, leaves, ttl)| {
         let stream = named(prefix, leaves);
-        parent.apply(Op::Create(name(&stream), text_stream().lasting(Lifetime::Ttl(ttl))));
+        parent.apply(commands::create(
+            name(&stream),
+            text_stream().lasting(Lifetime::Ttl(ttl)),
+        ));
         stream
     });
     prepare(&mut parent);
@@ -442,7 +463,7 @@ fn abort_extends_ttls_by_pause() {
     step(&mut parent, Step::Abort(()));
     pass(&mut parent, 2);
     let cutoff = parent.store.at();
-    parent.apply(Op::Expire { cutoff, limit: 10 });
+    parent.apply(commands::expire(cutoff, 10));
     assert_eq!(listed(&parent), streams[..1]);
     pass(&mut parent, 2);
     assert_eq!(listed(&parent), [""; 0]);

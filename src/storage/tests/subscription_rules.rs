@@ -2,16 +2,17 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use weir_protocol::{HeadError, Lifetime, Payload, Timestamp};
-use weir_storage::subscriptions::get;
-use weir_storage::{Op, Outcome, RulesVersion};
+use weir_protocol::{HeadFailure, Lifetime, Payload, Timestamp};
+use weir_storage::features::subscriptions::get;
+use weir_storage::{RulesVersion, command};
 use weir_subscription::{
-    Ack, Acknowledge, Action, Claim, Code, Command, Config, Create, Deliver, Delivery, Fence, Match, Note, Nothing,
-    Notify, Pattern, Reply, Response, Rewatch, Secrets, Seen, SeenStreams, Subscription, Unlink, Watcher, Watching,
-    claimed, described, webhook_body,
+    Ack, Acknowledge, Action, Claim, Code, Command, Config, Create, Deliver, Delivery, Fence, Match, Nothing,
+    Notification, Notify, Pattern, Reply, Response, Rewatch, Secrets, StreamPosition, StreamPositions, Subscription,
+    Unlink, Watcher, Watching, claimed, described, webhook_body,
 };
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::commands;
 use crate::support::{CreateWords as _, Kind, Store, name, text, text_stream};
 
 const IDS: [&str; 2] = ["s", "t"];
@@ -84,7 +85,7 @@ fn version_7_matches_version_6() {
                     old.run(id, Action::Rewatch(Rewatch::default()));
                     new.run(id, Action::Rewatch(Rewatch::default()));
                 }
-                new.store.apply(vec![Op::Upgrade(RulesVersion::new(7).unwrap())]);
+                new.store.apply(vec![commands::upgrade(RulesVersion::new(7).unwrap())]);
             }
             old.step();
             new.step();
@@ -115,7 +116,7 @@ struct History {
 impl History {
     fn new(rules: RulesVersion, seed: u64) -> Self {
         let store = Store::new(Kind::Memory);
-        store.apply(vec![Op::Upgrade(rules)]);
+        store.apply(vec![commands::upgrade(rules)]);
         Self {
             store,
             random: seed,
@@ -154,8 +155,8 @@ impl History {
             second_draw: self.draw(),
             action: Some(action.clone()),
         };
-        match self.store.apply(vec![Op::Subscription(command)]).outcomes.pop() {
-            Some(Outcome::Subscription(reply)) => {
+        match self.store.apply(vec![command.into()]).replies.pop() {
+            Some(command::Reply::Subscription(reply)) => {
                 self.records.extend(reply.encode_length_delimited_to_vec());
                 self.refusals
                     .extend(reply.clone().into_result().err().map(|refusal| refusal.code));
@@ -230,7 +231,7 @@ impl History {
             2 => drop(self.store.delete(stream)),
             3 => {
                 let cutoff = self.store.at();
-                self.store.apply(vec![Op::Expire { cutoff, limit: 10 }]);
+                self.store.apply(vec![commands::expire(cutoff, 10)]);
             }
             _ => drop(self.store.append(stream, text("more"))),
         }
@@ -239,18 +240,18 @@ impl History {
     }
 
     /// A stream's position as a reader sees it. Sometimes it is stale.
-    fn seen(&mut self, stream: &str) -> Seen {
+    fn seen(&mut self, stream: &str) -> StreamPosition {
         let seen = match self.store.storage().head(&name(stream), self.store.at()) {
-            Ok(head) => Seen {
+            Ok(head) => StreamPosition {
                 incarnation: head.incarnation.id,
                 tail: head.next_offset.position(),
-                ..Seen::default()
+                ..StreamPosition::default()
             },
-            Err(HeadError::NotFound | HeadError::Gone) => Seen::default(),
+            Err(HeadFailure::NotFound | HeadFailure::Gone) => StreamPosition::default(),
             Err(error) => panic!("{error}"),
         };
         if self.one_in(8) {
-            Seen {
+            StreamPosition {
                 tail: seen.tail / 2,
                 ..seen
             }
@@ -259,7 +260,7 @@ impl History {
         }
     }
 
-    fn look(&mut self, streams: impl IntoIterator<Item = String>) -> SeenStreams {
+    fn look(&mut self, streams: impl IntoIterator<Item = String>) -> StreamPositions {
         streams
             .into_iter()
             .map(|stream| {
@@ -274,15 +275,15 @@ impl History {
     }
 
     /// Notifications as leaders of version 3 read them: each with the first `limit` watchers, whatever their positions.
-    fn notes(&self, limit: usize) -> Vec<Note> {
+    fn notes(&self, limit: usize) -> Vec<Notification> {
         let entries = |from: &str, until: &str, limit| self.store.storage().entries(from, until, limit).unwrap();
         let note = |(key, value): (String, Bytes)| {
-            let (stream, seen) = (key[1..].to_owned(), Seen::decode(value).unwrap());
+            let (stream, seen) = (key[1..].to_owned(), StreamPosition::decode(value).unwrap());
             let found = entries(&format!("w{stream}\u{1}"), &format!("w{stream}\u{2}"), limit);
             let is_whole = found.len() < limit;
             let watchers = found.into_iter().map(|(_, value)| Watcher::decode(value).unwrap());
             let watchers = watchers.filter(|watcher| watcher.matched.is_some() || watcher.seen.differs(&seen));
-            Note {
+            Notification {
                 watchers: watchers.collect(),
                 stream,
                 seen,

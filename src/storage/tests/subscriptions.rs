@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use weir_protocol::{Lifetime, Payload};
-use weir_storage::subscriptions::{Queue, get, notes, notes_from, queued, secrets};
-use weir_storage::{Batch, Op, Outcome, RulesVersion};
+use weir_storage::RulesVersion;
+use weir_storage::command::{self, Batch, Reply};
+use weir_storage::features::subscriptions::{Queue, get, notes, notes_from, queued, secrets};
 use weir_subscription::{
-    Action, Code, Command, Config, Create, Nothing, Notify, Pattern, Refusal, Response, Secrets, Seen, SeenStreams,
-    Watcher, Watching,
+    Action, Code, Command, Config, Create, Nothing, Notify, Pattern, Refusal, Response, Secrets, StreamPosition,
+    StreamPositions, Watcher, Watching,
 };
 
+use crate::commands;
 use crate::support::{CreateWords as _, Store, name, text, text_stream};
 
 crate::suite! {
@@ -31,17 +33,17 @@ fn run(store: &Store, key: &str, action: Action) -> Result<Response, Refusal> {
         second_draw: 8,
         action: Some(action),
     };
-    match store.apply(vec![Op::Subscription(command)]).outcomes.pop() {
-        Some(Outcome::Subscription(reply)) => reply.into_result(),
+    match store.apply(vec![command.into()]).replies.pop() {
+        Some(Reply::Subscription(reply)) => reply.into_result(),
         other => panic!("{other:?}"),
     }
 }
 
 fn upgrade(store: &Store) {
-    store.apply(vec![Op::Upgrade(RulesVersion::new(3).unwrap())]);
+    store.apply(vec![commands::upgrade(RulesVersion::new(3).unwrap())]);
 }
 
-fn watcher(id: &str, seen: Seen) -> Action {
+fn watcher(id: &str, seen: StreamPosition) -> Action {
     Action::Watch(Watcher {
         id: id.to_owned(),
         number: 7,
@@ -51,12 +53,12 @@ fn watcher(id: &str, seen: Seen) -> Action {
 }
 
 /// A stream as it is now.
-fn seen(store: &Store, name: &str) -> Seen {
+fn seen(store: &Store, name: &str) -> StreamPosition {
     let head = store.head(name).unwrap();
-    Seen {
+    StreamPosition {
         incarnation: head.incarnation.id,
         tail: head.next_offset.position(),
-        ..Seen::default()
+        ..StreamPosition::default()
     }
 }
 
@@ -69,13 +71,13 @@ fn create(streams: &[&str]) -> Action {
             ..Config::default()
         },
         base_url: String::new(),
-        seen: vec![Seen::default(); streams.len()],
+        seen: vec![StreamPosition::default(); streams.len()],
         ..Create::default()
     })
 }
 
 fn subscriptions_are_refused_before_version_3(store: &mut Store) {
-    store.apply(vec![Op::Upgrade(RulesVersion::new(2).unwrap())]);
+    store.apply(vec![commands::upgrade(RulesVersion::new(2).unwrap())]);
     let refusal = run(store, "a", create(&["x"])).unwrap_err();
     assert_eq!(refusal.code, Code::NotSupported);
     assert_eq!(get(&**store.storage(), "a"), Ok(None));
@@ -117,7 +119,7 @@ fn many_watchers_are_each_notified_once(store: &mut Store) {
     let before = seen(store, "x");
     let ids = (0..1100).map(|number| format!("{number:04}"));
     let watch = |id: &String, seen| {
-        Op::Subscription(Command {
+        command::Command::from(Command {
             key: "x".to_owned(),
             action: Some(watcher(id, seen)),
             ..Command::default()
@@ -197,14 +199,14 @@ fn expiry_and_recreate_notify_watchers(store: &mut Store) {
             .pop()
             .map(|note| note.seen)
     };
-    run(store, "x", watcher("a", Seen::default())).unwrap();
+    run(store, "x", watcher("a", StreamPosition::default())).unwrap();
     store.created("x", text_stream().lasting(Lifetime::Ttl(10)));
     let first = told(store).unwrap();
     assert!(first.exists());
     run(store, "x", watcher("a", first)).unwrap();
     store.pass_seconds(11);
     let cutoff = store.at();
-    store.apply(vec![Op::Expire { cutoff, limit: 10 }]);
+    store.apply(vec![commands::expire(cutoff, 10)]);
     let gone = told(store).unwrap();
     assert_eq!((gone.incarnation, gone.gone), (first.incarnation, true));
     run(store, "x", watcher("a", gone)).unwrap();
@@ -215,7 +217,7 @@ fn expiry_and_recreate_notify_watchers(store: &mut Store) {
 }
 
 fn watch_treats_renewable_stream_as_existing(store: &mut Store) {
-    store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+    store.apply(vec![commands::upgrade(RulesVersion::NEWEST)]);
     store.created("x", text_stream().lasting(Lifetime::Ttl(10)));
     let known = seen(store, "x");
     store.pass_seconds(9);
@@ -224,7 +226,10 @@ fn watch_treats_renewable_stream_as_existing(store: &mut Store) {
     // Clients no longer see the stream, and the renewal is still in flight.
     assert!(store.head("x").is_err());
     assert_eq!(run(store, "x", watcher("a", known)), Ok(Response::Done(Nothing {})));
-    store.storage().apply_one(Op::Touch(name("x")), read_at).unwrap();
+    store
+        .storage()
+        .apply(Batch::of([commands::touch(name("x"))], read_at))
+        .unwrap();
     store.append("x", text("more")).unwrap();
     let note = notes(&**store.storage(), 10, 10, |_| true).unwrap().pop().unwrap();
     assert_eq!((note.seen.tail, note.seen.gone, note.watchers.len()), (4, false, 1));
@@ -239,7 +244,9 @@ fn subscription_state_survives_reopen(store: &mut Store) {
         queued(&**store.storage(), Queue::Upkeep, 9, |_| true),
         Ok(vec![(0, "a".to_owned())])
     );
-    let none = |names: &[&str]| SeenStreams::from_iter(names.iter().map(|name| ((*name).to_owned(), Seen::default())));
+    let none = |names: &[&str]| {
+        StreamPositions::from_iter(names.iter().map(|name| ((*name).to_owned(), StreamPosition::default())))
+    };
     let watching = Watching {
         number: 7,
         set: none(&["x", "y"]),
@@ -250,10 +257,10 @@ fn subscription_state_survives_reopen(store: &mut Store) {
     let change = Notify {
         number: 7,
         stream: "y".to_owned(),
-        seen: Seen {
+        seen: StreamPosition {
             incarnation: 1,
             tail: 5,
-            ..Seen::default()
+            ..StreamPosition::default()
         },
         is_match: false,
     };
@@ -274,21 +281,21 @@ fn subscription_state_survives_reopen(store: &mut Store) {
 }
 
 fn get_sees_link_while_becoming_quiet(store: &mut Store) {
-    store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+    store.apply(vec![commands::upgrade(RulesVersion::NEWEST)]);
     run(store, "a", create(&["x"])).unwrap();
     let watching = Action::Watching(Watching {
         number: 7,
-        set: SeenStreams::from_iter([("x".to_owned(), Seen::default())]),
-        moved: SeenStreams::default(),
+        set: StreamPositions::from_iter([("x".to_owned(), StreamPosition::default())]),
+        moved: StreamPositions::default(),
     });
     let told = Action::Notify(Notify {
         number: 7,
         stream: "x".to_owned(),
-        seen: Seen::default(),
+        seen: StreamPosition::default(),
         is_match: false,
     });
     let ops = [watching, told].map(|action| {
-        Op::Subscription(Command {
+        command::Command::from(Command {
             key: "a".to_owned(),
             action: Some(action),
             ..Command::default()
@@ -297,13 +304,7 @@ fn get_sees_link_while_becoming_quiet(store: &mut Store) {
     let (storage, at) = (Arc::clone(store.storage()), store.at());
     let writer = std::thread::spawn(move || {
         for op in ops.iter().cycle().take(2000) {
-            let commands = vec![weir_storage::Command { at, op: op.clone() }];
-            let batch = Batch {
-                commands,
-                applied: None,
-                durable: false,
-            };
-            storage.apply(batch).unwrap();
+            storage.apply(Batch::of([op.clone()], at)).unwrap();
         }
     });
     while !writer.is_finished() {

@@ -6,14 +6,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tempfile::TempDir;
 use weir_protocol::{
-    Append, AppendError, Appended, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest,
-    Lifetime, Offset, Payload, ProducerHeaders, ReadError, ReadFrom, ReadResult, StreamName, StreamSeq, Timestamp,
+    Append, AppendFailure, Appended, ContentType, Create, CreateFailure, CreateStreamResult, Created, ForkRequest,
+    Lifetime, Offset, Payload, ProducerHeaders, ReadFailure, ReadFrom, ReadResult, StreamFault, StreamName, StreamSeq,
+    Timestamp, WriteResult,
 };
-use weir_storage::replica::ReplicaStore;
+use weir_storage::command::{self, Applied, Batch, Command, Operation};
+use weir_storage::contract::Replication;
+use weir_storage::features::tier::Blocks;
 use weir_storage::{
-    Applied, Batch, Command, FileOptions, FileStorage, MemoryStorage, Moment, Op, RedbOptions, RedbStorage,
-    ScrubCursor, Storage, StorageError, contract,
+    FileOptions, FileStorage, MemoryStorage, Moment, RedbOptions, RedbStorage, ScrubCursor, Storage, StorageError,
 };
+
+use crate::commands;
 
 /// The backends. All pass the same tests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,21 +28,12 @@ pub(crate) enum Kind {
     Example,
 }
 
-/// A store with the contract and with its released form.
-trait Both: contract::Storage + Storage {}
-
-impl<S: contract::Storage + Storage> Both for S {}
-
 impl Kind {
     pub(crate) fn is_persistent(self) -> bool {
         matches!(self, Self::File | Self::Redb)
     }
 
     pub(crate) fn open(self, dir: &Path) -> Result<Arc<dyn Storage>, StorageError> {
-        Ok(self.open_both(dir)?)
-    }
-
-    fn open_both(self, dir: &Path) -> Result<Arc<dyn Both>, StorageError> {
         Ok(match self {
             Self::Memory => Arc::new(MemoryStorage::new()),
             Self::Example => Arc::new(crate::example_backend::MapStorage::default()),
@@ -56,7 +51,7 @@ impl Kind {
 pub(crate) struct Store {
     pub(crate) kind: Kind,
     pub(crate) dir: TempDir,
-    storage: Option<(Arc<dyn Storage>, Arc<dyn contract::Storage>)>,
+    storage: Option<Arc<dyn Storage>>,
     pub(crate) now: Timestamp,
     /// How far the wall clock is ahead of the steady clock, in milliseconds.
     pub(crate) wall_ahead: i64,
@@ -73,11 +68,11 @@ pub(crate) const ALL: u64 = u64::MAX;
 impl Store {
     pub(crate) fn new(kind: Kind) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let storage = kind.open_both(dir.path()).unwrap();
+        let storage = kind.open(dir.path()).unwrap();
         Self {
             kind,
             dir,
-            storage: Some((storage.clone(), storage)),
+            storage: Some(storage),
             now: BEGIN,
             wall_ahead: 0,
             doubt_ms: 0,
@@ -85,14 +80,10 @@ impl Store {
     }
 
     pub(crate) fn storage(&self) -> &Arc<dyn Storage> {
-        &self.storage.as_ref().unwrap().0
+        self.storage.as_ref().unwrap()
     }
 
-    pub(crate) fn contract(&self) -> &dyn contract::Storage {
-        &*self.storage.as_ref().unwrap().1
-    }
-
-    pub(crate) fn replica(&self) -> &dyn ReplicaStore {
+    pub(crate) fn replica(&self) -> &dyn Replication {
         self.storage().replica().unwrap()
     }
 
@@ -106,8 +97,8 @@ impl Store {
     }
 
     pub(crate) fn open(&mut self) {
-        let storage = self.kind.open_both(self.dir.path()).unwrap();
-        self.storage = Some((storage.clone(), storage));
+        let storage = self.kind.open(self.dir.path()).unwrap();
+        self.storage = Some(storage);
     }
 
     pub(crate) fn close(&mut self) {
@@ -146,8 +137,23 @@ impl Store {
         self.now = self.now.plus_seconds(seconds);
     }
 
-    pub(crate) fn create(&self, name: &str, create: Create) -> Result<Created, CreateError> {
-        self.storage().create_stream(&self::name(name), create, self.at())
+    /// Applies a write by the rules that the store has. The contract's methods would raise those to the newest.
+    fn write<T, E: From<StreamFault>>(&self, write: impl Operation<Output = WriteResult<T, E>>) -> Result<T, E> {
+        Ok(self.run(write).map_err(command::unconditional)?.result)
+    }
+
+    /// Applies one operation, durably.
+    pub(crate) fn run<O: Operation>(&self, operation: O) -> O::Output {
+        let applied = self.storage().apply(self.batch(vec![operation.into()]));
+        O::output(
+            applied
+                .map(|mut applied| applied.replies.remove(0))
+                .map_err(StreamFault::from),
+        )
+    }
+
+    pub(crate) fn create(&self, name: &str, create: Create) -> Result<Created, CreateFailure> {
+        self.write(command::Create::new(self::name(name), create))
     }
 
     /// Creates a stream that must not exist yet.
@@ -157,24 +163,24 @@ impl Store {
         created
     }
 
-    pub(crate) fn append(&self, name: &str, append: Append) -> Result<Appended, AppendError> {
-        self.storage().append(&self::name(name), append, self.at())
+    pub(crate) fn append(&self, name: &str, append: Append) -> Result<Appended, AppendFailure> {
+        self.write(command::Append::new(self::name(name), append))
     }
 
-    pub(crate) fn close_stream(&self, name: &str) -> Result<Appended, AppendError> {
-        self.storage().close_stream(&self::name(name), self.at())
+    pub(crate) fn close_stream(&self, name: &str) -> Result<Appended, AppendFailure> {
+        self.append(name, Append::close())
     }
 
-    pub(crate) fn delete(&self, name: &str) -> Result<(), weir_protocol::DeleteError> {
-        self.storage().delete(&self::name(name), self.at())
+    pub(crate) fn delete(&self, name: &str) -> Result<(), weir_protocol::DeleteFailure> {
+        self.write(command::Delete::new(self::name(name)))
     }
 
-    pub(crate) fn head(&self, name: &str) -> Result<weir_protocol::StreamMetadata, weir_protocol::HeadError> {
-        self.storage().head(&self::name(name), self.at())
+    pub(crate) fn head(&self, name: &str) -> Result<weir_protocol::StreamMetadata, weir_protocol::HeadFailure> {
+        head(&**self.storage(), &self::name(name), self.at())
     }
 
-    pub(crate) fn read(&self, name: &str, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadError> {
-        self.storage().read(&self::name(name), from, max_bytes, self.at())
+    pub(crate) fn read(&self, name: &str, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadFailure> {
+        read(&**self.storage(), &self::name(name), from, max_bytes, self.at())
     }
 
     /// All messages of a stream, as text.
@@ -184,16 +190,14 @@ impl Store {
         texts(&result)
     }
 
-    pub(crate) fn apply(&self, ops: Vec<Op>) -> Applied {
+    pub(crate) fn apply(&self, ops: Vec<Command>) -> Applied {
         self.storage().apply(self.batch(ops)).unwrap()
     }
 
-    pub(crate) fn batch(&self, ops: Vec<Op>) -> Batch {
-        let at = self.at();
+    pub(crate) fn batch(&self, ops: Vec<Command>) -> Batch {
         Batch {
-            commands: ops.into_iter().map(|op| Command { at, op }).collect(),
-            applied: None,
             durable: true,
+            ..Batch::of(ops, self.at())
         }
     }
 
@@ -201,6 +205,28 @@ impl Store {
     pub(crate) fn maintain(&self) {
         while self.storage().maintain().unwrap() {}
     }
+}
+
+/// A stream's metadata, without Weir's extensions.
+pub(crate) fn head(
+    storage: &dyn Storage,
+    name: &StreamName,
+    now: Moment,
+) -> Result<weir_protocol::StreamMetadata, weir_protocol::HeadFailure> {
+    Ok(storage.head(name, now)?.value)
+}
+
+/// Reads as a node does. [`Storage::read`] would renew a TTL.
+pub(crate) fn read(
+    storage: &dyn Storage,
+    name: &StreamName,
+    from: ReadFrom,
+    max_bytes: u64,
+    now: Moment,
+) -> Result<ReadResult, ReadFailure> {
+    Ok(storage
+        .read_tiered(name, from, max_bytes, now, &Blocks::default())?
+        .value)
 }
 
 /// Scrubs a store. Neither that nor anything before may have found damage.
@@ -213,8 +239,13 @@ pub(crate) fn assert_healthy(storage: &dyn Storage) {
 }
 
 /// Creates and deletes streams, so that the next ones have ids as in a store that has been in use.
-pub(crate) fn past_streams() -> impl Iterator<Item = Op> {
-    (0..30).flat_map(|_| [Op::Create(name("past"), text_stream()), Op::Delete(name("past"))])
+pub(crate) fn past_streams() -> impl Iterator<Item = Command> {
+    (0..30).flat_map(|_| {
+        [
+            commands::create(name("past"), text_stream()),
+            commands::delete(name("past")),
+        ]
+    })
 }
 
 /// Messages as text.

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use weir_protocol::{CreateError, Offset, ReadError, ReadFrom, ReadResult, StreamName, Unmet};
-use weir_storage::tier::{
+use weir_protocol::{CreateFailure, Feature, Offset, ReadFailure, ReadFrom, ReadResult, StreamName, Unmet};
+use weir_storage::command::{self, Batch, Refusal, Reply, Target};
+use weir_storage::features::tier::{
     self, Block, Blocks, BoundaryQuery, Command, Extent, ObjectId, Pack, Publish, Recall, Salvage, TIERED, Update,
 };
-use weir_storage::{
-    Boundary, Erasure, ExportVerifier, ExtendedBatch, ExtendedOp, Moment, Op, Outcome, ResolvedOrigin, RulesVersion,
-};
+use weir_storage::{Boundary, Erasure, ExportVerifier, Moment, ResolvedOrigin, RulesVersion};
 
+use crate::commands;
 use crate::support::*;
 
 pub(crate) const LOCATION: &str = "s3://bucket/tier";
@@ -22,7 +22,7 @@ pub(crate) const LOCATION: &str = "s3://bucket/tier";
 pub(crate) struct Tiered {
     pub(crate) store: Store,
     pub(crate) bucket: BTreeMap<ObjectId, Bytes>,
-    log: Vec<(Moment, ExtendedOp)>,
+    log: Vec<(Moment, command::Command)>,
     uploads: u64,
 }
 
@@ -34,27 +34,26 @@ impl Tiered {
             log: Vec::new(),
             uploads: 0,
         };
-        tiered.apply(Op::Upgrade(rules));
+        tiered.apply(commands::upgrade(rules));
         tiered
     }
 
     /// Leaves the change in the memtable.
-    pub(crate) fn apply(&mut self, op: impl Into<ExtendedOp>) -> Outcome {
-        let mut batch = ExtendedBatch::default();
-        batch.commands.push((self.store.at(), op.into()));
+    pub(crate) fn apply(&mut self, op: impl Into<command::Command>) -> Reply {
+        let batch = Batch::of([op], self.store.at());
         self.log.extend(batch.commands.clone());
-        self.store.storage().apply_extended(batch).unwrap().outcomes.remove(0)
+        self.store.storage().apply(batch).unwrap().replies.remove(0)
     }
 
     pub(crate) fn update(&mut self, change: impl FnOnce(&mut Update)) {
         let mut update = Update::default();
         update.location = LOCATION.to_owned();
         change(&mut update);
-        assert_eq!(self.apply(ExtendedOp::Bucket(Box::new(update))), Outcome::Tier);
+        assert_eq!(self.apply(update), Reply::Bucket(()));
     }
 
     fn has_bucket_state(&self) -> bool {
-        self.store.storage().rules().unwrap().has_bucket_state()
+        self.store.storage().rules().unwrap().has(Feature::BucketState)
     }
 
     pub(crate) fn publish(&mut self, publish: Option<Publish>) {
@@ -104,7 +103,7 @@ impl Tiered {
     pub(crate) fn command(&mut self, change: impl FnOnce(&mut Command)) {
         let mut command = Command::default();
         change(&mut command);
-        assert_eq!(self.apply(Op::Tier(Box::new(command))), Outcome::Tier);
+        assert_eq!(self.apply(command), Reply::Tier(()));
     }
 
     pub(crate) fn state(&self) -> tier::State {
@@ -112,9 +111,7 @@ impl Tiered {
     }
 
     fn candidates(&self, age: Duration) -> Vec<tier::Candidate> {
-        self.store
-            .replica()
-            .scan_tier(None, age, self.store.at())
+        tier::scan_tier(self.store.replica(), None, age, self.store.at())
             .unwrap()
             .candidates
     }
@@ -132,7 +129,10 @@ impl Tiered {
         let (mut pack, storage) = (self.new_pack(), self.store.storage());
         for mut stream in self.candidates(Duration::ZERO) {
             stream.until = stream.until * permille / 1000;
-            self.store.replica().pack(&mut pack, &mut stream).unwrap();
+            self.store
+                .replica()
+                .scan(|view| tier::pack(view, &mut pack, &mut stream))
+                .unwrap();
         }
         for object in tier::repack_queue(&**storage, permille as usize % 3).unwrap() {
             for extent in tier::extents_in(&**storage, object.id).unwrap() {
@@ -145,7 +145,13 @@ impl Tiered {
     /// Stores an object with what trims have left of blocks.
     pub(crate) fn cut(&mut self) -> Option<Publish> {
         let mut pack = self.new_pack();
-        for cut in self.store.replica().scan_cuts(None, None).unwrap().cuts {
+        for cut in self
+            .store
+            .replica()
+            .scan(|view| tier::scan_cuts(view, None, None))
+            .unwrap()
+            .cuts
+        {
             pack.add_cut(&cut, &[self.block(&cut.extent)]);
         }
         self.put(pack)
@@ -167,7 +173,14 @@ impl Tiered {
     }
 
     pub(crate) fn recall(&mut self, extents: usize) {
-        let (mut recalls, cuts) = (Vec::new(), self.store.replica().scan_cuts(None, None).unwrap().cuts);
+        let (mut recalls, cuts) = (
+            Vec::new(),
+            self.store
+                .replica()
+                .scan(|view| tier::scan_cuts(view, None, None))
+                .unwrap()
+                .cuts,
+        );
         for stream in self.candidates(Duration::ZERO) {
             let Some(tiered) = stream.last_tiered else { continue };
             for extent in tier::last_extents(&**self.store.storage(), stream.id, tiered, (extents, 4 << 20)).unwrap() {
@@ -191,7 +204,7 @@ impl Tiered {
         self.command(|command| command.forget = dead);
     }
 
-    pub(crate) fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadError> {
+    pub(crate) fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadFailure> {
         let mut blocks = Blocks::default();
         loop {
             let result = self
@@ -228,13 +241,17 @@ fn check_local_boundary(plain: &Store, tiered: &Store, stream: &str) {
     let middle = starts.get(starts.len() / 2).copied().unwrap_or(tail);
     for from in [all.start.position(), middle, middle + 1] {
         let query = BoundaryQuery::new(&name(stream), all.incarnation.id, from..tail);
-        let found = tiered.replica().local_boundary(&query).unwrap().position;
+        let found = tiered
+            .replica()
+            .scan(|view| tier::local_boundary(view, &query))
+            .unwrap()
+            .position;
         assert_eq!(found, local.iter().copied().find(|start| *start >= from), "{query:?}");
     }
 }
 
 /// A result without the way in which it is cut into runs.
-fn flat(result: Result<ReadResult, ReadError>) -> Result<(Vec<String>, ReadResult), ReadError> {
+fn flat(result: Result<ReadResult, ReadFailure>) -> Result<(Vec<String>, ReadResult), ReadFailure> {
     result.map(|result| {
         (
             texts(&result),
@@ -336,8 +353,10 @@ fn lose_and_repair(tiered: &mut Tiered, choice: usize) {
 
 fn run(rules: RulesVersion, steps: Vec<Step>) {
     let (plain, mut tiered, mut uploaded) = (Store::new(Kind::Memory), Tiered::new(rules), Vec::new());
-    plain.apply(vec![Op::Upgrade(rules)]);
-    let both = |tiered: &mut Tiered, op: Op| assert_eq!(plain.apply(vec![op.clone()]).outcomes, [tiered.apply(op)]);
+    plain.apply(vec![commands::upgrade(rules)]);
+    let both = |tiered: &mut Tiered, op: command::Command| {
+        assert_eq!(plain.apply(vec![op.clone()]).replies, [tiered.apply(op)])
+    };
     past_streams().for_each(|op| both(&mut tiered, op));
     let mut erasure = Erasure::default();
     for (number, step) in steps.into_iter().enumerate() {
@@ -348,35 +367,43 @@ fn run(rules: RulesVersion, steps: Vec<Step>) {
                     .map(|size| (number % 10).to_string().repeat(*size))
                     .collect();
                 let messages: Vec<&str> = messages.iter().map(String::as_str).collect();
-                both(&mut tiered, Op::Create(name(NAMES[stream]), json_stream()));
-                both(&mut tiered, Op::Append(name(NAMES[stream]), json(&messages)));
+                both(&mut tiered, commands::create(name(NAMES[stream]), json_stream()));
+                both(&mut tiered, commands::append(name(NAMES[stream]), json(&messages)));
             }
             Step::Fork(stream, source, permille) => {
                 let Some((base, source_id)) = boundary(&plain, NAMES[source], permille) else {
                     continue;
                 };
                 let (stream, create) = (name(NAMES[stream]), fork(NAMES[source], Some(base.position()), 0));
-                let mut outcome = tiered.apply(Op::Create(stream.clone(), create.clone()));
-                if outcome == Outcome::Create(Err(CreateError::Elsewhere)) {
+                let mut reply = tiered.apply(commands::create(stream.clone(), create.clone()));
+                if reply == Reply::Create(Target::Unchecked.reply(Err(CreateFailure::Elsewhere))) {
                     let found = ResolvedOrigin::Boundary(Boundary { source_id, base });
-                    outcome = tiered.apply(Op::Fork(stream.clone(), create.clone(), found));
+                    reply = tiered.apply(commands::create_resolved(stream.clone(), create.clone(), found));
                 }
-                assert_eq!(plain.apply(vec![Op::Create(stream, create)]).outcomes, [outcome]);
+                assert_eq!(plain.apply(vec![commands::create(stream, create)]).replies, [reply]);
             }
             Step::Trim(stream, permille) => {
                 let before = boundary(&plain, NAMES[stream], permille).map_or(Offset::ZERO, |(at, _)| at);
-                both(&mut tiered, Op::Trim(name(NAMES[stream]), before));
+                both(&mut tiered, commands::trim(name(NAMES[stream]), before));
             }
-            Step::Delete(stream) => both(&mut tiered, Op::Delete(name(NAMES[stream]))),
+            Step::Delete(stream) => both(&mut tiered, commands::delete(name(NAMES[stream]))),
             Step::Upload(permille) => uploaded.extend(tiered.upload(permille)),
             Step::Publish => tiered.publish(uploaded.pop()),
-            Step::LoseAndRepair(choice) if rules.has_bucket_state() => lose_and_repair(&mut tiered, choice),
-            Step::Cut(true) if rules.has_bucket_state() => {
+            Step::LoseAndRepair(choice) if rules.has(Feature::BucketState) => lose_and_repair(&mut tiered, choice),
+            Step::Cut(true) if rules.has(Feature::BucketState) => {
                 let publish = tiered.cut();
                 tiered.publish(publish);
-                assert_eq!(tiered.store.replica().scan_cuts(None, None).unwrap().cuts, []);
+                assert_eq!(
+                    tiered
+                        .store
+                        .replica()
+                        .scan(|view| tier::scan_cuts(view, None, None))
+                        .unwrap()
+                        .cuts,
+                    []
+                );
             }
-            Step::Cut(false) if rules.has_bucket_state() => uploaded.extend(tiered.cut()),
+            Step::Cut(false) if rules.has(Feature::BucketState) => uploaded.extend(tiered.cut()),
             Step::LoseAndRepair(_) | Step::Cut(_) => {}
             Step::Erase(steps, is_durable) => {
                 let storage = tiered.store.storage();
@@ -419,9 +446,11 @@ fn run(rules: RulesVersion, steps: Vec<Step>) {
 
     // A replica that applies the log in one batch, as after a restart.
     let replica = Store::new(Kind::Redb);
-    let mut batch = ExtendedBatch::default();
-    batch.commands = tiered.log.clone();
-    replica.storage().apply_extended(batch).unwrap();
+    let batch = Batch {
+        commands: tiered.log.clone(),
+        ..Batch::default()
+    };
+    replica.storage().apply(batch).unwrap();
     let digest = verified_digest(&tiered.store);
     assert_eq!(verified_digest(&replica), digest);
     for store in [&replica, &tiered.store] {
@@ -473,7 +502,7 @@ fn deleting_all_streams_leaves_no_tier_entry() {
 pub(crate) fn with_text(texts: &[(&str, &str)]) -> Tiered {
     let mut tiered = Tiered::new(RulesVersion::NEWEST);
     for (stream, text) in texts {
-        tiered.apply(Op::Create(name(stream), text_stream().with(message(text))));
+        tiered.apply(commands::create(name(stream), text_stream().with(message(text))));
     }
     tiered
 }
@@ -485,14 +514,20 @@ fn candidate_beyond_the_tail_is_no_damage() {
     let mut stream = tiered.candidates(Duration::ZERO).remove(0);
     stream.until += 100;
     let mut pack = tiered.new_pack();
-    tiered.store.replica().pack(&mut pack, &mut stream).unwrap();
+    tiered
+        .store
+        .replica()
+        .scan(|view| tier::pack(view, &mut pack, &mut stream))
+        .unwrap();
     assert_eq!((stream.due_bytes, tiered.store.storage().damage()), (0, None));
 }
 
 #[test]
 fn earlier_rules_have_no_tier() {
-    let outcomes = Store::new(Kind::Redb).apply(vec![Op::Tier(Box::default())]).outcomes;
-    assert_eq!(outcomes, [Outcome::If(Err(Unmet::Unsupported))]);
+    let replies = Store::new(Kind::Redb)
+        .apply(vec![tier::Command::default().into()])
+        .replies;
+    assert_eq!(replies, [Reply::Refused(Refusal::Unsupported)]);
 }
 
 #[test]
@@ -528,8 +563,8 @@ fn publish_is_ignored_after_fence_or_recreate() {
     );
 
     let publish = tiered.upload(1000);
-    tiered.apply(Op::Delete(name("a")));
-    tiered.apply(Op::Create(name("a"), text_stream().with(message("again"))));
+    tiered.apply(commands::delete(name("a")));
+    tiered.apply(commands::create(name("a"), text_stream().with(message("again"))));
     tiered.command(|command| command.publish = publish);
     assert_eq!(tiered.store.texts("a"), ["again"]);
     assert_eq!(
@@ -544,7 +579,7 @@ fn publish_is_ignored_after_fence_or_recreate() {
 fn only_old_payload_is_due() {
     let mut tiered = with_text(&[("a", "old")]);
     tiered.store.pass_seconds(100);
-    tiered.apply(Op::Append(name("a"), text("young")));
+    tiered.apply(commands::append(name("a"), text("young")));
     tiered.store.pass_seconds(10);
     let due = |seconds| {
         let found = tiered.candidates(Duration::from_secs(seconds)).pop();

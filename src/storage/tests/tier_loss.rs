@@ -1,10 +1,12 @@
 //! What a store records about its bucket: the location, lineages, and lost extents with their readers and their repair.
 
 use bytes::Bytes;
-use weir_protocol::{Fault, ReadError, ReadFrom, Unmet};
-use weir_storage::tier::{self, BucketState, Extent, Salvage};
-use weir_storage::{ExtendedOp, Op, Outcome, RulesVersion};
+use weir_protocol::{ReadFailure, ReadFrom, StreamFault, Unmet};
+use weir_storage::RulesVersion;
+use weir_storage::command::{Refusal, Reply};
+use weir_storage::features::tier::{self, BucketState, Extent, Salvage};
 
+use crate::commands;
 use crate::support::*;
 use crate::tier::{LOCATION, Tiered, with_text};
 
@@ -26,11 +28,11 @@ fn numbered(number: u64) -> String {
 /// The stream `a` with 16 messages, in rows. `per_batch` decides where these are cut.
 fn with_messages(rules: RulesVersion, per_batch: usize) -> Tiered {
     let mut tiered = Tiered::new(rules);
-    tiered.apply(Op::Create(name("a"), text_stream()));
+    tiered.apply(commands::create(name("a"), text_stream()));
     for batch in Vec::from_iter(0..16).chunks(per_batch) {
         let appends = batch
             .iter()
-            .map(|number| Op::Append(name("a"), text(&numbered(*number))));
+            .map(|number| commands::append(name("a"), text(&numbered(*number))));
         tiered.store.apply(appends.collect());
     }
     tiered
@@ -49,7 +51,7 @@ fn lose(tiered: &mut Tiered, extents: &[Extent]) {
 /// The start of the lost data and the position to resume at, as a failed read reports them.
 fn damage(tiered: &Tiered, stream: &str, from: u64) -> (u64, u64) {
     match tiered.read(&name(stream), at(from), ALL) {
-        Err(ReadError::Fault(Fault::Damaged { from, resume, .. })) => {
+        Err(ReadFailure::Fault(StreamFault::Damaged { from, resume, .. })) => {
             (from.unwrap().position(), resume.unwrap().position())
         }
         other => panic!("{:?}", other.map(|result| result.next_offset)),
@@ -58,7 +60,13 @@ fn damage(tiered: &Tiered, stream: &str, from: u64) -> (u64, u64) {
 
 /// The lost streams, whether each is deleted, its ranges and its forks.
 fn report(tiered: &Tiered) -> Vec<String> {
-    let streams = tiered.store.replica().scan_lost(None).unwrap().streams.into_iter();
+    let streams = tiered
+        .store
+        .replica()
+        .scan(|view| tier::scan_lost(view, None))
+        .unwrap()
+        .streams
+        .into_iter();
     let line = |lost: tier::LostStream| {
         let forks = Vec::from_iter(lost.forks.iter().map(|fork| fork.as_str()));
         format!("{} {} {:?} {forks:?}", lost.name, lost.is_deleted, lost.ranges)
@@ -71,8 +79,8 @@ fn version_5_records_no_bucket_state() {
     let mut tiered = with_messages(version(5), 1);
     tiered.offload();
     assert_eq!(
-        tiered.apply(ExtendedOp::Bucket(Box::default())),
-        Outcome::If(Err(Unmet::Unsupported))
+        tiered.apply(tier::Update::default()),
+        Reply::Refused(Refusal::Unsupported)
     );
     assert_eq!(bucket(&tiered), BucketState::default());
     assert!(tiered.bucket.values().all(|object| object.starts_with(b"weirtier\x01")));
@@ -116,7 +124,7 @@ fn index_does_not_make_object_of_tiny_blocks_sparse() {
     let is_sparse = |tiered: &Tiered| tier::repack_queue(&**tiered.store.storage(), 1).unwrap()[0].is_sparse();
     for (number, stream) in names.iter().enumerate().take(60) {
         assert_eq!(is_sparse(&tiered), number >= 50, "{number} are deleted");
-        tiered.apply(Op::Delete(name(stream)));
+        tiered.apply(commands::delete(name(stream)));
         tiered.collect(10);
     }
 }
@@ -127,7 +135,7 @@ fn location_is_recorded_while_objects_exist() {
     tiered.offload();
     assert_eq!(bucket(&tiered).location, LOCATION);
 
-    tiered.apply(Op::Create(name("b"), text_stream().with(message("second"))));
+    tiered.apply(commands::create(name("b"), text_stream().with(message("second"))));
     let (publish, extents) = (tiered.upload(1000), tiered.extents());
     tiered.update(|update| (update.location, update.publish, update.lost) = ("s3://typo".into(), publish, extents));
     assert_eq!((tiered.state().objects, bucket(&tiered).lost_bytes), (1, 0));
@@ -135,7 +143,7 @@ fn location_is_recorded_while_objects_exist() {
 
     tiered.update(|update| (update.location, update.relocate) = ("s3://new".into(), true));
     assert_eq!(bucket(&tiered).location, "s3://new");
-    tiered.apply(Op::Delete(name("a")));
+    tiered.apply(commands::delete(name("a")));
     tiered.collect(10);
     assert_eq!(bucket(&tiered), BucketState::default());
 }
@@ -169,7 +177,7 @@ fn read_of_lost_extent_reports_next_intact_message() {
     let (extents, tail) = (tiered.extents(), 16 * MESSAGE_BYTES);
     let next_message = |position: u64| position.next_multiple_of(MESSAGE_BYTES);
     let inside = extents[1].start + 10;
-    tiered.apply(Op::Fork(
+    tiered.apply(commands::create_resolved(
         name("fork"),
         fork("a", Some(inside), 0),
         weir_storage::ResolvedOrigin::Boundary(weir_storage::Boundary {
@@ -177,8 +185,8 @@ fn read_of_lost_extent_reports_next_intact_message() {
             base: offset(inside),
         }),
     ));
-    tiered.apply(Op::Append(name("fork"), text("own")));
-    tiered.apply(Op::Create(name("intact-fork"), fork("a", Some(0), 0)));
+    tiered.apply(commands::append(name("fork"), text("own")));
+    tiered.apply(commands::create(name("intact-fork"), fork("a", Some(0), 0)));
 
     // A record alone fails no read.
     tiered.update(|update| update.lost = extents.clone());
@@ -197,7 +205,7 @@ fn read_of_lost_extent_reports_next_intact_message() {
 
     lose(&mut tiered, &extents[2..]);
     assert_eq!(damage(&tiered, "a", 0), (from, tail));
-    tiered.apply(Op::Append(name("a"), text("local")));
+    tiered.apply(commands::append(name("a"), text("local")));
     assert_eq!(damage(&tiered, "a", from + 1), (from + 1, tail));
     assert_eq!(tiered.store.storage().damage(), None, "the store itself is intact");
 }
@@ -205,7 +213,7 @@ fn read_of_lost_extent_reports_next_intact_message() {
 #[test]
 fn trim_and_delete_clear_lost_extents() {
     let mut tiered = with_messages(version(6), 1);
-    tiered.apply(Op::Create(name("b"), text_stream().with(message("neighbour"))));
+    tiered.apply(commands::create(name("b"), text_stream().with(message("neighbour"))));
     tiered.offload();
     let extents = tiered.extents();
     let queued = |tiered: &Tiered| tier::rewrite_queue(&**tiered.store.storage(), 9).unwrap().len();
@@ -213,14 +221,14 @@ fn trim_and_delete_clear_lost_extents() {
     lose(&mut tiered, &extents[..2]);
     assert_eq!((bucket(&tiered).lost_bytes, queued(&tiered)), (extents[1].end, 1));
 
-    tiered.apply(Op::Trim(name("a"), offset(extents[1].start + 5)));
+    tiered.apply(commands::trim(name("a"), offset(extents[1].start + 5)));
     assert_eq!(
         report(&tiered),
         [format!("a false [{}..{}] []", extents[1].start + 5, extents[1].end)]
     );
     tiered.collect(100);
     assert_eq!(bucket(&tiered).lost_bytes, extents[1].end - extents[1].start);
-    tiered.apply(Op::Delete(name("a")));
+    tiered.apply(commands::delete(name("a")));
     assert_eq!(report(&tiered), [""; 0]);
     tiered.collect(100);
     assert_eq!((bucket(&tiered).lost_bytes, queued(&tiered)), (0, 1));
@@ -235,7 +243,7 @@ fn trim_and_delete_clear_lost_extents() {
         ),
         (0, vec![])
     );
-    tiered.apply(Op::Delete(name("b")));
+    tiered.apply(commands::delete(name("b")));
     tiered.collect(100);
     assert_eq!(tiered.store.storage().entries("T", "U", 10).unwrap(), []);
 }
@@ -255,7 +263,7 @@ fn salvage_rebuilds_from_differently_cut_rows_and_objects() {
         source
     };
     let mut other = Tiered::new(version(6));
-    other.apply(Op::Create(
+    other.apply(commands::create(
         name("a"),
         text_stream().with(message(&"x".repeat(5_000_000))),
     ));
@@ -295,7 +303,7 @@ fn salvage_finds_blocks_without_usable_index() {
     for (rules, flipped) in [(5, None), (6, Some(9)), (6, Some(30))] {
         let mut tiered = with_messages(version(rules), 1);
         for stream in &names {
-            tiered.apply(Op::Create(name(stream), text_stream().with(message(stream))));
+            tiered.apply(commands::create(name(stream), text_stream().with(message(stream))));
         }
         tiered.offload();
         let mut object = tiered.bucket.values().next().unwrap().to_vec();

@@ -1,11 +1,13 @@
 //! What trims free and keep, and the precision of age limits. `model/` has random histories.
 
 use bytes::Bytes;
-use weir_protocol::{CreateError, Lifetime, ReadError, Retention, Timestamp, Unmet, Window};
-use weir_storage::retention::{self, Command, Limits, Policy, PolicySet, Sweep, UsageQuery};
-use weir_storage::tier::Blocks;
-use weir_storage::{Fetched, Op, Outcome, RedbOptions, RedbStorage, RemoteRange, Retain, RulesVersion, Storage};
+use weir_protocol::{CreateFailure, Lifetime, ReadFailure, Retention, Timestamp, Unmet, Window};
+use weir_storage::command::{self, Refusal, Reply, Target};
+use weir_storage::features::retention::{self, Command, Limits, Policy, PolicySet, Sweep, UsageQuery};
+use weir_storage::features::tier::Blocks;
+use weir_storage::{Fetched, RedbOptions, RedbStorage, RemoteRange, Retain, RulesVersion, Storage};
 
+use crate::commands;
 use crate::suite;
 use crate::support::*;
 
@@ -18,12 +20,12 @@ suite!(
 );
 
 fn upgrade(store: &Store) {
-    store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+    store.apply(vec![commands::upgrade(RulesVersion::NEWEST)]);
 }
 
 fn trim(store: &Store, stream: &str, before: u64) {
-    let outcomes = store.apply(vec![Op::Trim(name(stream), offset(before))]).outcomes;
-    assert_eq!(outcomes, [Outcome::Trim(Ok(offset(before)))]);
+    let replies = store.apply(vec![commands::trim(name(stream), offset(before))]).replies;
+    assert_eq!(replies, [Reply::Trim(Target::Unchecked.reply(Ok(offset(before))))]);
 }
 
 fn stored(store: &Store) -> u64 {
@@ -45,7 +47,7 @@ fn sweep(store: &Store) -> usize {
             ..Sweep::default()
         })
         .collect();
-    store.apply(vec![Op::Retention(Command {
+    store.apply(vec![command::Command::from(Command {
         sweeps,
         scan: 1000,
         install: None,
@@ -58,7 +60,7 @@ fn set_policy(store: &Store, revision: u64, bytes: Option<u64>, seconds: Option<
         retention: Some(Limits { bytes, seconds }),
         ..Policy::default()
     }];
-    store.apply(vec![Op::Retention(Command {
+    store.apply(vec![command::Command::from(Command {
         install: Some(PolicySet { revision, policies }),
         ..Command::default()
     })]);
@@ -79,7 +81,7 @@ fn fill(store: &Store) -> Vec<String> {
     store.apply(
         messages
             .iter()
-            .map(|message| Op::Append(name("s"), text(message)))
+            .map(|message| commands::append(name("s"), text(message)))
             .collect(),
     );
     messages
@@ -92,7 +94,7 @@ fn trim_keeps_only_pinned_ranges(store: &mut Store) {
     trim(store, "s", 200_000);
     assert_eq!(
         store.create("late", fork("s", Some(7), 0)),
-        Err(CreateError::ForkOffsetTrimmed(offset(200_000)))
+        Err(CreateFailure::ForkOffsetTrimmed(offset(200_000)))
     );
     store.created("late", fork("s", Some(250_000), 0));
     trim(store, "s", 450_000);
@@ -102,7 +104,7 @@ fn trim_keeps_only_pinned_ranges(store: &mut Store) {
     assert!(store.texts("late") == messages[4..5] && store.texts("s") == messages[9..]);
     assert_eq!(
         store.read("s", at(200_000), ALL),
-        Err(ReadError::OffsetTrimmed(offset(450_000)))
+        Err(ReadFailure::OffsetTrimmed(offset(450_000)))
     );
     if store.kind == Kind::File {
         assert!(store.files().iter().map(|(_, bytes)| bytes.len()).sum::<usize>() < 110_000);
@@ -120,8 +122,8 @@ fn trim_keeps_prefix_of_earlier_version_forks(store: &mut Store) {
     let messages = fill(store);
     store.created("old", fork("s", Some(100_000), 0));
     assert_eq!(
-        store.apply(vec![Op::Trim(name("s"), offset(1))]).outcomes,
-        [Outcome::If(Err(Unmet::Unsupported))]
+        store.apply(vec![commands::trim(name("s"), offset(1))]).replies,
+        [Reply::Refused(Refusal::Unsupported)]
     );
     upgrade(store);
     trim(store, "s", 450_000);
@@ -138,14 +140,18 @@ fn sweep_frees_ranges_with_more_pins_than_examined(store: &mut Store) {
     let fork_name = |number: u64| format!("fork/{number}");
     let round = |number| {
         [
-            Op::Append(name("s"), text(&format!("{number:03}"))),
-            Op::Create(name(&fork_name(number)), fork("s", None, 0)),
-            Op::Append(name("s"), text(".")),
-            Op::Trim(name("s"), offset(number * 4 + 4)),
+            commands::append(name("s"), text(&format!("{number:03}"))),
+            commands::create(name(&fork_name(number)), fork("s", None, 0)),
+            commands::append(name("s"), text(".")),
+            commands::trim(name("s"), offset(number * 4 + 4)),
         ]
     };
     store.apply((0..280).flat_map(round).collect());
-    store.apply((0..10).map(|number| Op::Delete(name(&fork_name(number)))).collect());
+    store.apply(
+        (0..10)
+            .map(|number| commands::delete(name(&fork_name(number))))
+            .collect(),
+    );
     sweep(store);
     settle(store);
     assert_eq!(stored(store), 270 * 3);
@@ -161,17 +167,23 @@ fn age_limit_keeps_period_with_small_excess(store: &mut Store) {
         bytes: None,
         seconds: Some(640),
     };
-    store.apply(vec![Op::Create(name("own"), text_stream()).with_window(Window {
-        retention,
-        ..Window::default()
-    })]);
+    store.apply(vec![
+        command::Create {
+            window: Window {
+                retention,
+                ..Window::default()
+            },
+            ..command::Create::new(name("own"), text_stream())
+        }
+        .into(),
+    ]);
     store.created("later", text_stream());
     for round in 1..=170 {
         store.pass_seconds(10);
         store.wall_ahead = if round % 2 == 0 { 1 << 35 } else { -(1 << 35) };
         store.apply(
             ["own", "later"]
-                .map(|stream| Op::Append(name(stream), text("x")))
+                .map(|stream| commands::append(name(stream), text("x")))
                 .into(),
         );
         if round == 100 {
@@ -208,7 +220,7 @@ fn delayed_sweep_follows_later_policy(store: &mut Store) {
             target: 450_000,
             boundary: 450_000,
         }];
-        store.apply(vec![Op::Retention(Command {
+        store.apply(vec![command::Command::from(Command {
             sweeps,
             ..Command::default()
         })]);
@@ -263,9 +275,14 @@ fn fetch_after_release_reports_no_damage() {
         fork_id: 7,
         boundary: None,
     };
-    let Some(Outcome::RetainTrimmed(retained, earliest)) = store.apply(vec![Op::Retain(retain)]).outcomes.pop() else {
-        panic!("the fork inherits no earliest offset")
-    };
+    let (retained, earliest) = store
+        .run(command::RetainSource {
+            retain,
+            fork_time: None,
+        })
+        .unwrap()
+        .unwrap();
+    assert_ne!(earliest, offset(0), "the fork inherits no earliest offset");
     let range = RemoteRange {
         source: name("s"),
         source_id: retained.reference.source_id,
@@ -276,14 +293,14 @@ fn fetch_after_release_reports_no_damage() {
     let fetched = store.replica().fetch(&range, earliest, ALL, &Blocks::default());
     assert!(matches!(fetched, Ok(Fetched::Messages { next_offset, .. }) if next_offset == range.until));
     store.apply(vec![
-        Op::Release(retained.reference.clone()),
-        Op::Release(retained.reference),
+        command::Release(retained.reference.clone()).into(),
+        command::Release(retained.reference).into(),
     ]);
     sweep(&store);
     settle(&mut store);
     assert_eq!(
         store.replica().fetch(&range, earliest, ALL, &Blocks::default()),
-        Err(ReadError::NotFound)
+        Err(ReadFailure::NotFound)
     );
     assert_eq!((store.storage().damage(), stored(&store)), (None, 0));
 }

@@ -1,8 +1,11 @@
 //! Changes between versions of the rules, and stores with a version that this program does not know.
 
-use weir_protocol::{CreateError, CreateStreamResult, Fault, HeadError, Lifetime, Timestamp};
-use weir_storage::{Expired, MAX_FORK_DEPTH, Moment, Op, Outcome, RulesVersion, StorageError, UNSETTLED_END};
+use weir_protocol::reason::{FaultReason, Mismatch};
+use weir_protocol::{CreateFailure, CreateStreamResult, HeadFailure, Lifetime, StreamFault, Timestamp};
+use weir_storage::command::{Reply, WriteReply};
+use weir_storage::{Expired, MAX_FORK_DEPTH, Moment, RulesVersion, StorageError};
 
+use crate::commands;
 use crate::support::{BEGIN, CreateWords as _, Kind, Store, fork, name, text, text_stream};
 
 crate::suite! {
@@ -21,7 +24,10 @@ crate::suite! {
 
 fn upgrade(store: &Store, version: u32) {
     let rules = RulesVersion::new(version).unwrap();
-    assert_eq!(store.apply(vec![Op::Upgrade(rules)]).outcomes, [Outcome::Upgrade]);
+    assert_eq!(
+        store.apply(vec![commands::upgrade(rules)]).replies,
+        [Reply::Upgrade(())]
+    );
 }
 
 fn ttl(seconds: u64) -> weir_protocol::Create {
@@ -30,8 +36,8 @@ fn ttl(seconds: u64) -> weir_protocol::Create {
 
 fn sweep(store: &Store) -> usize {
     let cutoff = store.at();
-    match store.apply(vec![Op::Expire { cutoff, limit: 100 }]).outcomes[..] {
-        [Outcome::Expire(Expired { removed, .. })] => removed,
+    match store.apply(vec![commands::expire(cutoff, 100)]).replies[..] {
+        [Reply::Expire(Expired { removed, .. })] => removed,
         ref other => panic!("{other:?}"),
     }
 }
@@ -74,7 +80,7 @@ fn wrong_wall_clock_has_no_lasting_effect(store: &mut Store) {
     store.append("old", text("x")).unwrap();
     store.wall_ahead = 0;
     store.pass_seconds(2);
-    assert_eq!(store.head("short"), Err(HeadError::NotFound));
+    assert_eq!(store.head("short"), Err(HeadFailure::NotFound));
     let in_an_hour = Lifetime::ExpiresAt(BEGIN.plus_seconds(3600));
     store.created("hour", text_stream().lasting(in_an_hour));
     store.append("hour", text("more")).unwrap();
@@ -88,13 +94,15 @@ fn wrong_wall_clock_has_no_lasting_effect(store: &mut Store) {
 
 fn create_keeps_stream_with_unconfirmed_expiry(store: &mut Store) {
     let until = |seconds| text_stream().lasting(Lifetime::ExpiresAt(BEGIN.plus_seconds(seconds)));
-    let unsettled = Err(CreateError::Fault(Fault::Unavailable(UNSETTLED_END)));
+    let unsettled = Err(CreateFailure::Fault(StreamFault::Unavailable(
+        FaultReason::UnsettledEnd,
+    )));
     upgrade(store, 4);
     store.created("hour", until(3600));
     store.append("hour", text("x")).unwrap();
     // The clock is a day ahead, and nobody confirms that.
     (store.wall_ahead, store.doubt_ms) = (86_400_000, 86_400_000);
-    assert_eq!(store.head("hour"), Err(HeadError::NotFound));
+    assert_eq!(store.head("hour"), Err(HeadFailure::NotFound));
     assert_eq!(
         store.create("hour", until(3600)).unwrap().status,
         CreateStreamResult::AlreadyExists
@@ -106,7 +114,7 @@ fn create_keeps_stream_with_unconfirmed_expiry(store: &mut Store) {
     assert_eq!(store.texts("hour"), ["x"]);
     assert_eq!(
         store.create("hour", text_stream()),
-        Err(CreateError::ConfigMismatch("lifetime"))
+        Err(CreateFailure::ConfigMismatch(Mismatch::Lifetime))
     );
 }
 
@@ -133,8 +141,8 @@ fn sweep_uses_elapsed_lifetime_from_version_7(store: &mut Store) {
             steady: store.now,
             ..Moment::default()
         };
-        match store.apply(vec![Op::Expire { cutoff, limit }]).outcomes[..] {
-            [Outcome::Expire(Expired { removed, more })] => (removed, more),
+        match store.apply(vec![commands::expire(cutoff, limit)]).replies[..] {
+            [Reply::Expire(Expired { removed, more })] => (removed, more),
             ref other => panic!("{other:?}"),
         }
     };
@@ -170,13 +178,13 @@ fn ttl_uses_steady_clock_and_expires_at_wall_clock(store: &mut Store) {
     assert_eq!((has_due(9, 9), has_due(10, 0), has_due(0, 10)), (false, true, true));
     store.wall_ahead = 10_000;
     assert_eq!(sweep(store), 1);
-    assert_eq!(store.head("instant"), Err(HeadError::NotFound));
+    assert_eq!(store.head("instant"), Err(HeadFailure::NotFound));
     store.wall_ahead = -3_600_000;
     store.reopen();
     store.pass_seconds(9);
     assert_eq!((sweep(store), store.head("ttl").is_ok()), (0, true));
     store.pass_seconds(1);
-    assert_eq!((sweep(store), store.head("ttl")), (1, Err(HeadError::NotFound)));
+    assert_eq!((sweep(store), store.head("ttl")), (1, Err(HeadFailure::NotFound)));
 }
 
 fn ttls_from_before_upgrade_expire(store: &mut Store) {
@@ -204,16 +212,16 @@ fn endless_ttl_does_not_block_sweep(store: &mut Store) {
     store.created("short", ttl(1));
     store.pass_seconds(1);
     let cutoff = store.at();
-    let sweeps = || store.apply(vec![Op::Expire { cutoff, limit: 1 }]).outcomes;
+    let sweeps = || store.apply(vec![commands::expire(cutoff, 1)]).replies;
     // The first sweep may correct the deadline from before.
     let removed: usize = (0..2)
         .flat_map(|_| sweeps())
-        .map(|outcome| match outcome {
-            Outcome::Expire(Expired { removed, .. }) => removed,
+        .map(|reply| match reply {
+            Reply::Expire(Expired { removed, .. }) => removed,
             other => panic!("{other:?}"),
         })
         .sum();
-    assert_eq!((removed, store.head("short")), (1, Err(HeadError::NotFound)));
+    assert_eq!((removed, store.head("short")), (1, Err(HeadFailure::NotFound)));
     assert!(!store.storage().has_due(cutoff).unwrap());
     assert!(store.head("before").is_ok() && store.head("after").is_ok());
 }
@@ -226,12 +234,16 @@ fn long_fork_chain_is_removed_over_several_commands(store: &mut Store) {
         0 => text_stream(),
         _ => fork(&names[at - 1], None, 0),
     };
-    store.apply((0..LENGTH).map(|at| Op::Create(name(&names[at]), create(at))).collect());
-    store.apply(names.iter().map(|each| Op::Delete(name(each))).collect());
+    store.apply(
+        (0..LENGTH)
+            .map(|at| commands::create(name(&names[at]), create(at)))
+            .collect(),
+    );
+    store.apply(names.iter().map(|each| commands::delete(name(each))).collect());
     let memtable = |store: &Store| {
         names
             .iter()
-            .filter(|each| store.head(each) == Err(HeadError::Gone))
+            .filter(|each| store.head(each) == Err(HeadFailure::Gone))
             .count()
     };
     assert_eq!(memtable(store), LENGTH - 1001);
@@ -253,11 +265,18 @@ fn fork_depth_is_limited_from_version_4() {
         0 => text_stream(),
         _ => fork(&at(number - 1), None, 0),
     };
-    let creates = (0..=longest).map(|number| Op::Create(name(&at(number)), create(number)));
-    let outcomes = store.apply(creates.collect()).outcomes;
-    assert!(outcomes.iter().all(|outcome| matches!(outcome, Outcome::Create(Ok(_)))));
+    let creates = (0..=longest).map(|number| commands::create(name(&at(number)), create(number)));
+    let replies = store.apply(creates.collect()).replies;
+    assert!(
+        replies
+            .iter()
+            .all(|reply| matches!(reply, Reply::Create(WriteReply { result: Ok(_), .. })))
+    );
     store.reopen();
-    assert_eq!(store.create("more", create(longest + 1)), Err(CreateError::ForkTooDeep));
+    assert_eq!(
+        store.create("more", create(longest + 1)),
+        Err(CreateFailure::ForkTooDeep)
+    );
     store.create("beside", create(longest)).unwrap();
 }
 

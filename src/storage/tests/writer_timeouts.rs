@@ -1,13 +1,15 @@
 //! Streams that close themselves when their writer is gone.
 
 use weir_protocol::import::Part;
+use weir_protocol::reason::Mismatch;
 use weir_protocol::{
-    Append, AppendError, Create, CreateError, CreateStreamResult, Created, HeadError, Lifetime, TailEvent, Timestamp,
-    Unmet,
+    Append, AppendFailure, Create, CreateFailure, CreateStreamResult, Created, HeadFailure, Lifetime, TailEvent,
+    Timestamp, Unmet,
 };
-use weir_storage::command::{self, Batch, Command, Upgrade};
-use weir_storage::{ExtendedBatch, ExtendedOp, Op, Outcome, RulesVersion};
+use weir_storage::RulesVersion;
+use weir_storage::command::{self, Command, Refusal, Reply};
 
+use crate::commands;
 use crate::support::{
     AppendWords as _, CreateWords as _, Store, content_type, fork, message, name, offset, text, text_stream,
 };
@@ -32,35 +34,21 @@ crate::suite! {
 const SECONDS: u64 = 10;
 const START_SECONDS: u64 = 100;
 
-fn apply_by(store: &Store, rules: RulesVersion, op: ExtendedOp) -> Outcome {
-    let mut batch = ExtendedBatch::default();
-    batch.durable = true;
-    batch.commands = vec![(store.at(), Op::Upgrade(rules).into()), (store.at(), op)];
-    store.storage().apply_extended(batch).unwrap().outcomes.pop().unwrap()
+fn apply_by(store: &Store, rules: RulesVersion, command: Command) -> Reply {
+    store.apply(vec![commands::upgrade(rules), command]).replies.remove(1)
 }
 
-fn apply_command(store: &Store, rules: RulesVersion, command: Command) -> Outcome {
-    let mut batch = Batch::of([Upgrade::new(rules).into(), command], store.at());
-    batch.durable = true;
-    let mut applied = store.contract().apply(batch).unwrap();
-    applied.replies.pop().unwrap().into()
-}
-
-fn created(outcome: Outcome) -> Result<Created, CreateError> {
-    match outcome {
-        Outcome::Create(result) => result,
+fn apply_create(store: &Store, command: Command) -> Result<Created, CreateFailure> {
+    match apply_by(store, RulesVersion::NEWEST, command) {
+        Reply::Create(write) => write.result,
         other => panic!("{other:?}"),
     }
 }
 
-fn apply_create(store: &Store, command: Command) -> Result<Created, CreateError> {
-    created(apply_command(store, RulesVersion::NEWEST, command))
-}
-
-fn create(store: &Store, stream: &str, create: Create, seconds: u64) -> Result<Created, CreateError> {
-    let create = ExtendedOp::from(Op::Create(name(stream), create));
-    let op = ExtendedOp::WriterTimeout(seconds, Box::new(create));
-    created(apply_by(store, RulesVersion::NEWEST, op))
+fn create(store: &Store, stream: &str, create: Create, seconds: u64) -> Result<Created, CreateFailure> {
+    let mut create = command::Create::new(name(stream), create);
+    create.writer_timeout = Some(seconds);
+    apply_create(store, create.into())
 }
 
 /// A create with a writer timeout of [`SECONDS`], and this start timeout.
@@ -75,14 +63,14 @@ fn waiting(stream: &str, create: Create, start_seconds: u64) -> Command {
 fn sweep_after(store: &mut Store, ms: u64) -> Vec<TailEvent> {
     store.now = Timestamp::from_millis(store.now.as_millis() + ms);
     let cutoff = store.at();
-    let applied = store.apply(vec![Op::Expire { cutoff, limit: 10 }]);
+    let applied = store.apply(vec![commands::expire(cutoff, 10)]);
     assert!(!store.storage().has_due(cutoff).unwrap(), "the sweep would never rest");
     applied.changes.into_iter().map(|change| change.event).collect()
 }
 
 /// Whether the stream is closed, and whether it is abandoned.
 fn state(store: &Store, stream: &str) -> (bool, bool) {
-    let head = store.storage().head_described(&name(stream), store.at()).unwrap();
+    let head = store.storage().head(&name(stream), store.at()).unwrap();
     (head.closed, head.is_abandoned)
 }
 
@@ -105,7 +93,7 @@ fn closes_at_deadline_and_not_before(store: &mut Store) {
     store.reopen();
     assert_eq!(state(store, "a"), (true, true));
     for append in [text("y"), keep_alive()] {
-        assert_eq!(store.append("a", append), Err(AppendError::Closed { next_offset }));
+        assert_eq!(store.append("a", append), Err(AppendFailure::Closed { next_offset }));
     }
     assert_eq!(store.texts("a"), ["x"]);
 }
@@ -120,7 +108,7 @@ fn only_writers_renew(store: &mut Store) {
     assert_eq!((head.message_count, head.updated_at.plus_seconds(18)), (1, store.now));
 
     assert_eq!(sweep_after(store, 9_000), []);
-    store.apply(vec![Op::Touch(name("a"))]);
+    store.apply(vec![commands::touch(name("a"))]);
     store.append("a", text("x").by("p", 0, 5)).unwrap_err();
     create(store, "a", text_stream().lasting(Lifetime::Ttl(60)), SECONDS).unwrap();
     sweep_after(store, 1_000);
@@ -136,7 +124,7 @@ fn regular_close_is_not_abandoned(store: &mut Store) {
 }
 
 fn repeated_create_keeps_timeout(store: &mut Store) {
-    let mismatch = Err(CreateError::ConfigMismatch("writer timeout"));
+    let mismatch = Err(CreateFailure::ConfigMismatch(Mismatch::WriterTimeout));
     create(store, "a", text_stream(), SECONDS).unwrap();
     assert_eq!(create(store, "a", text_stream(), SECONDS + 1), mismatch);
     let confirmed = store.create("a", text_stream()).unwrap();
@@ -177,7 +165,7 @@ fn expiry_comes_before_or_after(store: &mut Store) {
             }
             let left_ms = if seconds > SECONDS { seconds - SECONDS } else { seconds } * 1000;
             assert_eq!(sweep_after(store, left_ms), [TailEvent::Gone], "{lifetime:?}");
-            assert_eq!(store.head("a"), Err(HeadError::NotFound));
+            assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
         }
     }
 }
@@ -236,7 +224,7 @@ fn only_writers_end_start_timeout(store: &mut Store) {
     let lasting = || text_stream().lasting(Lifetime::Ttl(600));
     apply_create(store, waiting("a", lasting(), START_SECONDS)).unwrap();
     sweep_after(store, 20_000);
-    store.apply(vec![Op::Touch(name("a"))]);
+    store.apply(vec![commands::touch(name("a"))]);
     store.append("a", text("x").by("p", 0, 5)).unwrap_err();
     for confirmed in [
         store.create("a", lasting()),
@@ -265,7 +253,7 @@ fn import_ends_start_timeout(store: &mut Store) {
     apply_by(
         store,
         RulesVersion::NEWEST,
-        ExtendedOp::Import(name("a"), Box::new(part)),
+        command::Import::new(name("a"), part).into(),
     );
     assert_eq!(store.texts("a"), ["x"]);
     assert_abandoned_after(store, "a", SECONDS);
@@ -280,7 +268,7 @@ fn waiting_stream_expires(store: &mut Store) {
 
 fn earlier_rules_refuse_start_timeout(store: &mut Store) {
     let op = waiting("a", text_stream(), START_SECONDS);
-    let outcome = apply_command(store, RulesVersion::new(8).unwrap(), op);
-    assert_eq!(outcome, Outcome::If(Err(Unmet::Unsupported)));
-    assert_eq!(store.head("a"), Err(HeadError::NotFound));
+    let reply = apply_by(store, RulesVersion::new(8).unwrap(), op);
+    assert_eq!(reply, Reply::Refused(Refusal::Unsupported));
+    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
 }

@@ -39,6 +39,9 @@ pub enum StorageError {
     /// An earlier failure made the store refuse all writes.
     #[error("the store failed earlier: {0}")]
     Failed(String),
+    /// A change would have broken an invariant, which only a bug can cause.
+    #[error(transparent)]
+    Violated(#[from] Violation),
     /// The payload is in the cold tier: see [`crate::contract::Queries::read_tiered`].
     #[error("the payload is in object storage")]
     Tiered,
@@ -51,17 +54,24 @@ impl StorageError {
         match self {
             Self::Damaged(cause) => Some(cause.clone()),
             Self::DamagedRows { from, .. } => Some(format!("the payload from byte {from}")),
-            Self::Full | Self::Newer(_) | Self::Io(_) | Self::Failed(_) | Self::Tiered => None,
+            Self::Full | Self::Newer(_) | Self::Io(_) | Self::Failed(_) | Self::Violated(_) | Self::Tiered => None,
         }
     }
 
     /// The violation of an invariant that has failed the store, if that is the cause.
-    #[doc(hidden)]
     #[must_use]
     pub fn violation(&self) -> Option<Violation> {
         match self {
-            Self::Failed(cause) => Violation::decode(cause),
+            Self::Violated(violation) => Some(violation.clone()),
             _ => None,
+        }
+    }
+
+    /// The error of every write after this one has failed the store.
+    pub(crate) fn repeated(&self) -> Self {
+        match self {
+            Self::Violated(_) => self.clone(),
+            _ => Self::Failed(self.to_string()),
         }
     }
 
@@ -98,12 +108,6 @@ impl From<StorageError> for StreamFault {
             StorageError::Tiered => crate::types::tier::TIERED,
             other => Self::Storage(other.to_string()),
         }
-    }
-}
-
-impl From<Violation> for StorageError {
-    fn from(violation: Violation) -> Self {
-        Self::Failed(violation.to_string())
     }
 }
 

@@ -5,7 +5,7 @@ use weir_protocol::{StreamFault, StreamName};
 /// How many bytes of messages a store takes. The default has no limits.
 ///
 /// A stream counts with its own messages: without those that it has inherited, and with those that it keeps only for its forks. A
-/// JSON message has one more byte. A write beyond a limit is refused whole, with [`Fault::QuotaExceeded`](weir_protocol::Fault). Its
+/// JSON message has one more byte. A write beyond a limit is refused whole, with [`StreamFault::QuotaExceeded`]. Its
 /// `prefix` is `/` if the write is beyond the total, and otherwise the stream's name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -29,7 +29,7 @@ impl Limits {
 
 /// A store's limits, and how much of them it uses. A batch brings it along, as the rules read no configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Room {
+pub struct Room {
     pub(crate) limits: Limits,
     pub(crate) stored_bytes: u64,
 }

@@ -59,63 +59,6 @@ impl RulesVersion {
     }
 }
 
-/// Released aliases. A new feature gets none.
-impl RulesVersion {
-    /// [`Self::has`] for [`Feature::SteadyClock`].
-    #[must_use]
-    pub fn has_steady_clock(self) -> bool {
-        self.has(Feature::SteadyClock)
-    }
-
-    /// [`Self::has`] for [`Feature::ClockPerGroup`].
-    #[must_use]
-    pub fn has_clock_per_group(self) -> bool {
-        self.has(Feature::ClockPerGroup)
-    }
-
-    /// [`Self::has`] for [`Feature::Preconditions`].
-    #[must_use]
-    pub fn has_preconditions(self) -> bool {
-        self.has(Feature::Preconditions)
-    }
-
-    /// [`Self::has`] for [`Feature::Retention`].
-    #[must_use]
-    pub fn has_retention(self) -> bool {
-        self.has(Feature::Retention)
-    }
-
-    /// [`Self::has`] for [`Feature::BucketState`].
-    #[must_use]
-    pub fn has_bucket_state(self) -> bool {
-        self.has(Feature::BucketState)
-    }
-
-    /// [`Self::has`] for [`Feature::FlatPreconditions`].
-    #[must_use]
-    pub fn has_flat_preconditions(self) -> bool {
-        self.has(Feature::FlatPreconditions)
-    }
-
-    /// [`Self::has`] for [`Feature::Snapshots`].
-    #[must_use]
-    pub fn has_snapshots(self) -> bool {
-        self.has(Feature::Snapshots)
-    }
-
-    /// [`Self::has`] for [`Feature::PolicyOptions`].
-    #[must_use]
-    pub fn has_policy_options(self) -> bool {
-        self.has(Feature::PolicyOptions)
-    }
-
-    /// [`Self::has`] for [`Feature::Splits`].
-    #[must_use]
-    pub fn has_splits(self) -> bool {
-        self.has(Feature::Splits)
-    }
-}
-
 impl Default for RulesVersion {
     fn default() -> Self {
         Self::FIRST

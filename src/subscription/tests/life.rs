@@ -4,8 +4,8 @@ use serde_json::json;
 use weir_protocol::Timestamp;
 use weir_subscription::{
     Action, Code, Condition, Config, Create, Deliver, Delivery, Fence, Linked, MAX_LINKS, MAX_TOLD, Match, Nothing,
-    Notify, Page, Response, Rules, Seen, Subscription, Unlink, Watching, claimed, described, event, parse_streams,
-    webhook_body,
+    Notify, Page, Response, Rules, StreamPosition, Subscription, Unlink, Watching, claimed, described, event,
+    parse_streams, webhook_body,
 };
 
 use crate::support::{World, pull, webhook};
@@ -42,7 +42,7 @@ fn link_keeps_client_spelling() {
     // Slashes at the ends are no part of a name, however many there are.
     let body = br#"{"streams": ["chat/My \u00fc/main", "///user%3Aa///", "/b%20c/", "d%20e", "d e", "/q/%c3%a4/"]}"#;
     let mut named = parse_streams(body).unwrap();
-    named.seen = vec![Seen::default(); named.streams.len()];
+    named.seen = vec![StreamPosition::default(); named.streams.len()];
     world.run(Action::Link(named)).unwrap();
     let paths = |world: &World| -> Vec<String> {
         let described = described(world.state(), "key");
@@ -265,13 +265,13 @@ fn restore_resets_links_to_restored_streams() {
     assert!(world.state().links.values().all(|link| link.watched));
     // The copy of `a` is older than that of the subscription, `b` has another incarnation, and `c` was deleted.
     let [a, b, c] = ["a", "b", "c"].map(|stream| world.streams[stream]);
-    let earlier = Seen { tail: 4, ..a };
-    let another = Seen {
+    let earlier = StreamPosition { tail: 4, ..a };
+    let another = StreamPosition {
         incarnation: b.incarnation + 1,
         tail: 4,
         ..b
     };
-    let gone = Seen { gone: true, ..c };
+    let gone = StreamPosition { gone: true, ..c };
     world.streams = [("a", earlier), ("b", another), ("c", gone)]
         .map(|(stream, seen)| (stream.to_owned(), seen))
         .into();
@@ -399,7 +399,7 @@ fn recreated_subscription_refuses_old_tokens() {
     let create = Create {
         config: pull(&["a"]),
         base_url: String::new(),
-        seen: vec![weir_subscription::Seen::default()],
+        seen: vec![weir_subscription::StreamPosition::default()],
         ..Create::default()
     };
     world.run(Action::Create(create)).unwrap();
@@ -409,13 +409,13 @@ fn recreated_subscription_refuses_old_tokens() {
 
 #[test]
 fn link_refuses_own_wake_stream() {
-    let named = |name: &str| Action::Link([(name.to_owned(), Seen::default())].into_iter().collect());
+    let named = |name: &str| Action::Link([(name.to_owned(), StreamPosition::default())].into_iter().collect());
     let mut world = World::with(pull(&["a"]));
     let refused = world.run(named("wakes")).unwrap_err();
     assert_eq!(refused.code, Code::InvalidRequest);
     let create = |streams: &[&str]| Create {
         config: pull(streams),
-        seen: vec![Seen::default(); streams.len()],
+        seen: vec![StreamPosition::default(); streams.len()],
         ..Create::default()
     };
     let looping = Action::Create(create(&["a", "wakes"]));
@@ -478,7 +478,7 @@ fn streams_over_link_limit_are_linked_later() {
     world.run(found(&world, &[])).unwrap();
     // One more than there may be: an older version had no limit.
     world.subscription.as_mut().unwrap().links_apart = MAX_LINKS as u64;
-    let named = |name: &str| Action::Link([(name.to_owned(), Seen::default())].into_iter().collect());
+    let named = |name: &str| Action::Link([(name.to_owned(), StreamPosition::default())].into_iter().collect());
     world.run(named("a")).unwrap();
     assert_eq!(world.run(named("b")).unwrap_err().code, Code::TooMany);
     let is_left_out = |world: &World| described(world.state(), "")["streams_left_out"] == true;
@@ -510,10 +510,10 @@ fn streams_over_link_limit_are_linked_later() {
 #[test]
 fn wake_defers_streams_over_limit_to_next_wake() {
     let mut world = World::with(webhook(&["quiet"]));
-    let seen = Seen {
+    let seen = StreamPosition {
         incarnation: 1,
         tail: 5,
-        ..Seen::default()
+        ..StreamPosition::default()
     };
     let subscription = world.subscription.as_mut().unwrap();
     let link = |number: usize| {

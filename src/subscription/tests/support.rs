@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use weir_subscription::{
     Ack, Acknowledge, Action, Change, Claim, Command, Config, Create, Fence, Notify, Now, Refusal, Response, Rules,
-    Seen, SeenStreams, Subscription,
+    StreamPosition, StreamPositions, Subscription,
 };
 
 /// Keeps one subscription as a store would.
 pub(crate) struct World {
     pub(crate) subscription: Option<Subscription>,
-    pub(crate) streams: BTreeMap<String, Seen>,
+    pub(crate) streams: BTreeMap<String, StreamPosition>,
     /// The streams that are watched, as they were when that was set.
-    watches: BTreeMap<String, Seen>,
+    watches: BTreeMap<String, StreamPosition>,
     pub(crate) now: u64,
     draws: u64,
     pub(crate) rules: Rules,
@@ -44,7 +44,7 @@ impl World {
             draws: 0,
             rules: Rules::V4,
         };
-        let seen = config.streams.iter().map(|_| Seen::default()).collect();
+        let seen = config.streams.iter().map(|_| StreamPosition::default()).collect();
         let create = Create {
             config,
             base_url: String::new(),
@@ -90,15 +90,15 @@ impl World {
     pub(crate) fn append(&mut self, stream: &str, bytes: u64) {
         let seen = self.streams.entry(stream.to_owned()).or_default();
         if !seen.exists() {
-            *seen = Seen {
+            *seen = StreamPosition {
                 incarnation: seen.incarnation + 1,
-                ..Seen::default()
+                ..StreamPosition::default()
             };
         }
         seen.tail += bytes;
     }
 
-    pub(crate) fn looked(&self) -> SeenStreams {
+    pub(crate) fn looked(&self) -> StreamPositions {
         let known = self.state().links.keys();
         let look = |stream: &String| (stream.clone(), self.streams.get(stream).copied().unwrap_or_default());
         known.map(look).collect()

@@ -1,7 +1,5 @@
 //! Recovery of the file backend from damaged files.
 
-#![allow(deprecated, reason = "these tests use the released trait")]
-
 mod damage;
 mod input;
 mod layout;

@@ -8,7 +8,9 @@ use weir_protocol::{
     Append, ContentType, Create, ForkRequest, Lifetime, Offset, Payload, ProducerHeaders, StreamName, StreamSeq,
     Timestamp, json,
 };
-use weir_storage::{Batch, Command, FileStorage, MemoryStorage, Op, Storage as _};
+use weir_storage::command::{self, Batch, Command};
+use weir_storage::contract::Maintenance as _;
+use weir_storage::{FileStorage, MemoryStorage, Storage as _};
 
 use super::input::Input;
 use super::state::{LOOK_AT, State};
@@ -144,12 +146,9 @@ fn heavy_batch(number: usize, which: usize, names: &[StreamName], durable: bool)
         }),
     };
     Batch {
-        commands: vec![Command {
-            at: LOOK_AT.into(),
-            op: Op::Append(name, append),
-        }],
         applied: Some(Bytes::copy_from_slice(&number.to_le_bytes())),
         durable,
+        ..Batch::of([command::Append::new(name, append)], LOOK_AT.into())
     }
 }
 
@@ -173,13 +172,10 @@ pub(super) fn probe(names: &[StreamName]) -> Batch {
                 epoch: 0,
                 seq,
             });
-            ops.push(Op::Append(name.clone(), append));
+            ops.push(command::Append::new(name.clone(), append).into());
         }
     }
-    ops.push(Op::Expire {
-        cutoff: LOOK_AT.into(),
-        limit: 8,
-    });
+    ops.push(command::Expire::new(LOOK_AT.into(), 8).into());
     for name in names.iter().rev() {
         let create = Create {
             content_type: None,
@@ -188,12 +184,14 @@ pub(super) fn probe(names: &[StreamName]) -> Batch {
             closed: false,
             fork: None,
         };
-        ops.extend([Op::Delete(name.clone()), Op::Create(name.clone(), create)]);
+        ops.extend([
+            command::Delete::new(name.clone()).into(),
+            command::Create::new(name.clone(), create).into(),
+        ]);
     }
     Batch {
-        commands: ops.into_iter().map(|op| Command { at: LOOK_AT.into(), op }).collect(),
-        applied: None,
         durable: true,
+        ..Batch::of(ops, LOOK_AT.into())
     }
 }
 
@@ -203,19 +201,19 @@ fn batch(number: usize, names: &[StreamName], input: &mut Input<'_>) -> Batch {
     let shape = input.byte();
     let ops = (0..=shape % 3).map(|_| op(names, at, input));
     Batch {
-        commands: ops.map(|op| Command { at: at.into(), op }).collect(),
         applied: Some(Bytes::copy_from_slice(&number.to_le_bytes())),
         durable: shape >= 128,
+        ..Batch::of(ops, at.into())
     }
 }
 
-fn op(names: &[StreamName], at: Timestamp, input: &mut Input<'_>) -> Op {
+fn op(names: &[StreamName], at: Timestamp, input: &mut Input<'_>) -> Command {
     let (kind, which, detail) = (input.byte(), usize::from(input.byte()), input.byte());
     let pick = |which: usize| names.get(which % names.len()).expect("an index within").clone();
     let name = pick(which);
     let is_json = name.as_str().starts_with("json");
     match kind % 12 {
-        0 | 1 => Op::Create(
+        0 | 1 => command::Create::new(
             name,
             Create {
                 content_type: Some(content_type(is_json)),
@@ -228,8 +226,9 @@ fn op(names: &[StreamName], at: Timestamp, input: &mut Input<'_>) -> Op {
                 closed: detail % 16 == 15,
                 fork: None,
             },
-        ),
-        2 | 3 => Op::Create(
+        )
+        .into(),
+        2 | 3 => command::Create::new(
             name,
             Create {
                 content_type: None,
@@ -242,11 +241,12 @@ fn op(names: &[StreamName], at: Timestamp, input: &mut Input<'_>) -> Op {
                     sub_offset: u64::from(if detail % 4 > 1 { detail % 8 / 4 } else { 0 }),
                 }),
             },
-        ),
+        )
+        .into(),
         4..=8 => {
             let payload = payload(is_json, detail, input);
             let close = payload.is_empty() || detail > 240;
-            Op::Append(
+            command::Append::new(
                 name,
                 Append {
                     content_type: Some(content_type(is_json)),
@@ -260,13 +260,11 @@ fn op(names: &[StreamName], at: Timestamp, input: &mut Input<'_>) -> Op {
                     }),
                 },
             )
+            .into()
         }
-        9 => Op::Delete(name),
-        10 => Op::Touch(name),
-        _ => Op::Expire {
-            cutoff: at.into(),
-            limit: 8,
-        },
+        9 => command::Delete::new(name).into(),
+        10 => command::Touch::new(name).into(),
+        _ => command::Expire::new(at.into(), 8).into(),
     }
 }
 

@@ -1,7 +1,8 @@
 //! Everything that clients can see of a store.
 
 use bytes::Bytes;
-use weir_protocol::{Fault, HeadError, ReadError, ReadFrom, StreamMetadata, StreamName, Timestamp};
+use weir_protocol::{HeadFailure, ReadFailure, ReadFrom, StreamFault, StreamMetadata, StreamName, Timestamp};
+use weir_storage::features::tier::Blocks;
 use weir_storage::{Storage, StorageError};
 
 /// The time at which every store is read. It is later than all events, so that two results can be compared.
@@ -18,8 +19,8 @@ pub(super) struct State {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StreamState {
-    head: Result<StreamMetadata, HeadError>,
-    content: Result<Content, ReadError>,
+    head: Result<StreamMetadata, HeadFailure>,
+    content: Result<Content, ReadFailure>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -41,7 +42,7 @@ impl std::fmt::Debug for Content {
 impl State {
     pub(super) fn of(store: &dyn Storage, names: &[StreamName]) -> Self {
         let streams = names.iter().map(|name| StreamState {
-            head: store.head(name, LOOK_AT.into()),
+            head: store.head(name, LOOK_AT.into()).map(|head| head.value),
             content: content(store, name),
         });
         Self {
@@ -67,13 +68,13 @@ impl State {
 
 impl StreamState {
     fn agrees_with(&self, was: &Self) -> bool {
-        let head_fails = matches!(self.head, Err(HeadError::Fault(Fault::Storage(_))));
-        let content_fails = matches!(self.content, Err(ReadError::Fault(Fault::Storage(_))));
+        let head_fails = matches!(self.head, Err(HeadFailure::Fault(StreamFault::Storage(_))));
+        let content_fails = matches!(self.content, Err(ReadFailure::Fault(StreamFault::Storage(_))));
         (head_fails || self.head == was.head) && (content_fails || self.content == was.content)
     }
 }
 
-fn content(store: &dyn Storage, name: &StreamName) -> Result<Content, ReadError> {
+fn content(store: &dyn Storage, name: &StreamName) -> Result<Content, ReadFailure> {
     let mut content = Content {
         bytes: Vec::new(),
         lengths: Vec::new(),
@@ -81,7 +82,8 @@ fn content(store: &dyn Storage, name: &StreamName) -> Result<Content, ReadError>
     };
     let mut from = ReadFrom::Start;
     loop {
-        let result = store.read(name, from, READ_BYTES, LOOK_AT.into())?;
+        // `Storage::read` would renew a TTL, and so change the state.
+        let result = store.read_tiered(name, from, READ_BYTES, LOOK_AT.into(), &Blocks::default())?;
         for run in &result.runs {
             content.bytes.extend_from_slice(&run.payload);
             content.lengths.extend_from_slice(&run.lengths);

@@ -97,7 +97,7 @@ impl FileStorage {
     fn write<T>(&self, write: impl FnOnce(&mut Writer) -> Result<T, StorageError>) -> Result<T, StorageError> {
         let mut writer = self.writer.lock().map_err(|_| StorageError::panicked())?;
         if let Some(failure) = &writer.failure {
-            return Err(StorageError::Failed(failure.to_string()));
+            return Err(failure.repeated());
         }
         let result = write(&mut writer);
         if let Err(error) = &result

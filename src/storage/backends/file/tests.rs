@@ -1,13 +1,14 @@
 //! Full and failing disks.
 
 use weir_protocol::{
-    Append, AppendError, ContentType, Create, CreateError, Fault, Lifetime, Payload, ReadFrom, StreamName, Timestamp,
+    Append, AppendFailure, ContentType, Create, CreateFailure, Lifetime, Payload, ReadFrom, StreamFault, StreamName,
+    Timestamp, WriteResult,
 };
 
 use super::disk::faults::{set_space, set_sync_fails};
 use super::{FileOptions, FileStorage};
-use crate::compat::op::{Batch, Command, Op};
-use crate::compat::storage::Storage as _;
+use crate::contract::{Maintenance as _, Queries as _, Storage as _};
+use crate::types::command::{self, Batch, Operation};
 use crate::types::error::StorageError;
 
 const NOW: Timestamp = Timestamp::from_millis(1);
@@ -33,7 +34,7 @@ impl Store {
         Self { dir, storage }
     }
 
-    fn create(&self, stream: &str) -> Result<weir_protocol::Created, CreateError> {
+    fn create(&self, stream: &str) -> Result<weir_protocol::Created, CreateFailure> {
         let create = Create {
             content_type: Some(text_plain()),
             lifetime: Lifetime::Forever,
@@ -41,11 +42,23 @@ impl Store {
             closed: false,
             fork: None,
         };
-        self.storage.create_stream(&name(stream), create, NOW.into())
+        self.write(command::Create::new(name(stream), create))
     }
 
-    fn append(&self, stream: &str, bytes: usize) -> Result<weir_protocol::Appended, AppendError> {
-        self.storage.append(&name(stream), append(bytes), NOW.into())
+    fn append(&self, stream: &str, bytes: usize) -> Result<weir_protocol::Appended, AppendFailure> {
+        self.write(command::Append::new(name(stream), append(bytes)))
+    }
+
+    /// One durable batch. The contract's methods would add an upgrade and housekeeping, which write too.
+    fn write<T, E: From<StreamFault>, O: Operation<Output = WriteResult<T, E>>>(&self, operation: O) -> Result<T, E> {
+        let batch = Batch {
+            durable: true,
+            ..Batch::of([operation], NOW.into())
+        };
+        let reply = self.storage.apply(batch).map(|mut applied| applied.replies.remove(0));
+        Ok(O::output(reply.map_err(StreamFault::from))
+            .map_err(command::unconditional)?
+            .result)
     }
 
     fn length(&self, stream: &str) -> u64 {
@@ -95,17 +108,10 @@ impl Open for Append {
 }
 
 fn lazy(stream: &str, bytes: usize) -> Batch {
-    Batch {
-        commands: vec![Command {
-            at: NOW.into(),
-            op: Op::Append(name(stream), append(bytes)),
-        }],
-        applied: None,
-        durable: false,
-    }
+    Batch::of([command::Append::new(name(stream), append(bytes))], NOW.into())
 }
 
-const FULL: Result<weir_protocol::Appended, AppendError> = Err(AppendError::Fault(Fault::StorageFull));
+const FULL: Result<weir_protocol::Appended, AppendFailure> = Err(AppendFailure::Fault(StreamFault::StorageFull));
 
 #[test]
 fn trash_keeps_files_of_others() {
@@ -137,7 +143,7 @@ fn full_disk_refuses_batches_until_space_returns() {
 #[test]
 fn full_disk_after_redo_write_loses_nothing() {
     // The redo log's record fits, but the log's frames do not, or only in part: the batch is durable and applied.
-    let mut outcomes = [0, 0];
+    let mut replies = [0, 0];
     for space in (1100..2400).step_by(37) {
         set_space(usize::MAX);
         let store = Store::new();
@@ -149,7 +155,7 @@ fn full_disk_after_redo_write_loses_nothing() {
                 0
             }
         };
-        outcomes[usize::from(applied > 0)] += 1;
+        replies[usize::from(applied > 0)] += 1;
         assert_eq!(store.length("a"), applied);
         assert_eq!(store.append("a", 5000), FULL);
         assert_eq!(store.length("a"), applied);
@@ -162,7 +168,7 @@ fn full_disk_after_redo_write_loses_nothing() {
         assert_eq!(store.length("a"), applied + 7, "{space}");
         assert_eq!(store.length("b"), 0);
     }
-    assert!(outcomes[0] > 0 && outcomes[1] > 10, "{outcomes:?}");
+    assert!(replies[0] > 0 && replies[1] > 10, "{replies:?}");
 }
 
 #[test]
@@ -198,7 +204,7 @@ fn maintain_on_full_disk_changes_nothing() {
         assert_eq!(store.length("a"), 2000);
         set_space(usize::MAX);
         store.append("a", 1).unwrap();
-        store.storage.delete(&name("a"), NOW.into()).unwrap();
+        store.write(command::Delete::new(name("a"))).unwrap();
         store.create("a").unwrap();
         store.append("a", 2000).unwrap();
         store = store.reopen();
@@ -213,12 +219,14 @@ fn failed_sync_stops_all_writes() {
     set_sync_fails(true);
     assert!(matches!(
         store.append("a", 5),
-        Err(AppendError::Fault(Fault::Storage(_)))
+        Err(AppendFailure::Fault(StreamFault::Storage(_)))
     ));
     assert_eq!(store.length("a"), 10, "readers see nothing of it");
     set_sync_fails(false);
     let refused = store.append("a", 5);
-    assert!(matches!(refused, Err(AppendError::Fault(Fault::Storage(text))) if text.contains("failed earlier")));
+    assert!(
+        matches!(refused, Err(AppendFailure::Fault(StreamFault::Storage(text))) if text.contains("failed earlier"))
+    );
     assert!(matches!(store.storage.checkpoint(), Err(StorageError::Failed(_))));
     assert_eq!(store.length("a"), 10);
     // The batch may or may not be there. Nothing else is in doubt.
@@ -279,7 +287,7 @@ fn exhausted_ids_and_sequence_numbers_are_refused() {
         dir,
     };
     let used_up = store.create("a");
-    assert!(matches!(used_up, Err(CreateError::Fault(Fault::Storage(text))) if text.contains("used up")));
+    assert!(matches!(used_up, Err(CreateFailure::Fault(StreamFault::Storage(text))) if text.contains("used up")));
     let dir = tempfile::tempdir().unwrap();
     drop(super::redo::Redo::begin(dir.path(), u64::MAX, &meta(1)).unwrap());
     assert!(matches!(open(&dir), Err(StorageError::Damaged(_))));
@@ -299,8 +307,7 @@ fn many_logs_sync_with_few_open_files() {
             .collect();
         let batch = Batch {
             commands,
-            applied: None,
-            durable: false,
+            ..Batch::default()
         };
         store.storage.apply(batch).unwrap();
     }

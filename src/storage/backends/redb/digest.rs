@@ -193,8 +193,8 @@ mod tests {
     use weir_protocol::{Append, ContentType, Create, Lifetime, Payload, StreamName, Timestamp};
 
     use crate::backends::redb::{RedbOptions, RedbStorage};
-    use crate::compat::op::{Batch, Command, Op};
-    use crate::compat::storage::Storage as _;
+    use crate::contract::{Maintenance as _, Queries as _, Storage as _};
+    use crate::types::command::{self, Batch, Command};
 
     fn open(dir: &tempfile::TempDir, name: &str) -> RedbStorage {
         RedbStorage::open(&RedbOptions {
@@ -209,7 +209,7 @@ mod tests {
         storage.replica().unwrap().export().unwrap().digest().unwrap()
     }
 
-    fn create(name: &str) -> Op {
+    fn create(name: &str) -> Command {
         let create = Create {
             content_type: Some(ContentType::parse("text/plain").unwrap()),
             lifetime: Lifetime::Forever,
@@ -217,10 +217,10 @@ mod tests {
             closed: false,
             fork: None,
         };
-        Op::Create(StreamName::new(name).unwrap(), create)
+        command::Create::new(StreamName::new(name).unwrap(), create).into()
     }
 
-    fn append(name: &str, text: &str) -> Op {
+    fn append(name: &str, text: &str) -> Command {
         let append = Append {
             content_type: Some(ContentType::parse("text/plain").unwrap()),
             payload: Payload::single(Bytes::copy_from_slice(text.as_bytes())).unwrap(),
@@ -228,20 +228,15 @@ mod tests {
             stream_seq: None,
             producer: None,
         };
-        Op::Append(StreamName::new(name).unwrap(), append)
+        command::Append::new(StreamName::new(name).unwrap(), append).into()
     }
 
     /// Applies `ops` in batches of `size`.
-    fn apply(storage: &RedbStorage, ops: &[Op], size: usize) {
+    fn apply(storage: &RedbStorage, ops: &[Command], size: usize) {
         for ops in ops.chunks(size) {
-            let command = |op: &Op| Command {
-                at: Timestamp::from_millis(1).into(),
-                op: op.clone(),
-            };
             let batch = Batch {
-                commands: ops.iter().map(command).collect(),
                 applied: Some(Bytes::copy_from_slice(&size.to_le_bytes())),
-                durable: false,
+                ..Batch::of(ops.to_vec(), Timestamp::from_millis(1).into())
             };
             storage.apply(batch).unwrap();
             // An export flushes, so every batch gets rows of its own.
@@ -259,7 +254,7 @@ mod tests {
             ops.push(append("kept", &format!("message {number}")));
             ops.push(append("deleted", &"x".repeat(number + 1)));
         }
-        ops.push(Op::Delete(StreamName::new("deleted").unwrap()));
+        ops.push(command::Delete::new(StreamName::new("deleted").unwrap()).into());
         apply(&one, &ops, 1);
         apply(&many, &ops, ops.len());
         let digest_of_one = digest(&one);
@@ -277,14 +272,18 @@ mod tests {
     #[test]
     fn digest_differs_for_different_content() {
         let dir = tempfile::tempdir().unwrap();
-        let histories: [&[Op]; 7] = [
+        let histories: [&[Command]; 7] = [
             &[],
             &[create("a")],
             &[create("b")],
             &[create("a"), append("a", "xy")],
             &[create("a"), append("a", "x"), append("a", "y")],
             &[create("a"), append("a", "xz")],
-            &[create("a"), create("b"), Op::Delete(StreamName::new("b").unwrap())],
+            &[
+                create("a"),
+                create("b"),
+                command::Delete::new(StreamName::new("b").unwrap()).into(),
+            ],
         ];
         let digests = histories.iter().enumerate().map(|(number, ops)| {
             let storage = open(&dir, &number.to_string());

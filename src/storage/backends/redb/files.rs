@@ -268,8 +268,8 @@ mod tests {
     use super::*;
     use crate::backends::redb::tests::may_block::{append_bytes, apply, create};
     use crate::backends::redb::{RedbOptions, RedbStorage};
-    use crate::compat::op::Op;
-    use crate::compat::storage::Storage as _;
+    use crate::contract::{Maintenance as _, Queries as _, Storage};
+    use crate::types::command::{self};
     use crate::types::damage::ScrubCursor;
     use crate::types::moment::Moment;
     use crate::types::version::RulesVersion;
@@ -571,13 +571,13 @@ mod tests {
             files.restart(Left::Nothing);
             let open = || RedbStorage::open_in(&options, Arc::new(files.clone())).unwrap();
             let store = open();
-            apply(&store, Op::Upgrade(RulesVersion::NEWEST));
+            apply(&store, command::Upgrade::new(RulesVersion::NEWEST).into());
             create(&store);
             append_bytes(&store, 1000);
             append_bytes(&store, 2000);
             apply(
                 &store,
-                Op::Trim(StreamName::new("s").unwrap(), Offset::new(1000).unwrap()),
+                command::Trim::new(StreamName::new("s").unwrap(), Offset::new(1000).unwrap()).into(),
             );
             store.checkpoint().unwrap();
             // With little space, housekeeping makes its commit durable.

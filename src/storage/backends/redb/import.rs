@@ -144,8 +144,9 @@ mod tests {
     use weir_protocol::{ContentType, Create, Lifetime, Payload, StreamName, Timestamp};
 
     use crate::backends::redb::{RedbOptions, RedbStorage};
-    use crate::compat::storage::Storage as _;
     use crate::contract::Import;
+    use crate::contract::{Maintenance as _, Queries as _, Storage as _};
+    use crate::types::command::{self, Batch};
 
     /// Puts all chunks of a store of 8 MiB into the file `copy`, with a cache that could hold them.
     fn unfinished_import(dir: &Path) -> Box<dyn Import> {
@@ -164,7 +165,12 @@ mod tests {
         };
         let name = StreamName::new("a").unwrap();
         let now = Timestamp::from_millis(1).into();
-        source.create_stream(&name, create, now).unwrap();
+        source
+            .apply(Batch {
+                durable: true,
+                ..Batch::of([command::Create::new(name, create)], now)
+            })
+            .unwrap();
         let export = source.replica().unwrap().export().unwrap();
         let mut import = RedbStorage::import(&options("copy")).unwrap();
         let mut next = Some(Bytes::new());

@@ -240,11 +240,3 @@ impl Space for RedbStorage {
         self.housekeeping(|| self.store.shrink(&self.options, &self.files))
     }
 }
-
-impl RedbStorage {
-    /// A step that waits until the disk has taken the writes that it refused.
-    pub(crate) fn deferred_writes(&self) -> PendingCheckpoint {
-        let store = Arc::clone(&self.store);
-        Box::new(move || store.wait_for_deferred())
-    }
-}

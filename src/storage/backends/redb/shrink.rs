@@ -224,7 +224,8 @@ mod tests {
     use weir_protocol::{Append, ContentType, Create, Lifetime, Payload, StreamName, Timestamp};
 
     use crate::backends::redb::{RedbOptions, RedbStorage};
-    use crate::compat::storage::Storage as _;
+    use crate::contract::{Maintenance as _, Queries as _, Storage as _};
+    use crate::types::command::{self, Batch, Command};
 
     #[test]
     fn shrink_frees_deleted_streams_and_keeps_live_ones() {
@@ -236,6 +237,12 @@ mod tests {
         };
         let storage = RedbStorage::open(&options).unwrap();
         let now = Timestamp::from_millis(1).into();
+        let write = |command: Command| {
+            storage.apply(Batch {
+                durable: true,
+                ..Batch::of([command], now)
+            })
+        };
         let text = ContentType::parse("text/plain").unwrap();
         let name = |number: usize| StreamName::new(&format!("s{number}")).unwrap();
         // This measurement is outdated by the time of the next.
@@ -248,7 +255,7 @@ mod tests {
                 closed: false,
                 fork: None,
             };
-            storage.create_stream(&name(number), create, now).unwrap();
+            write(command::Create::new(name(number), create).into()).unwrap();
             for part in 0..16_u8 {
                 let append = Append {
                     content_type: Some(text.clone()),
@@ -257,7 +264,7 @@ mod tests {
                     stream_seq: None,
                     producer: None,
                 };
-                storage.append(&name(number), append, now).unwrap();
+                write(command::Append::new(name(number), append).into()).unwrap();
             }
         }
         let settle = || {
@@ -270,7 +277,7 @@ mod tests {
         assert!(!storage.replica().unwrap().shrink().unwrap(), "nothing was deleted");
         let full_bytes = file_bytes();
         for number in 0..7 {
-            storage.delete(&name(number), now).unwrap();
+            write(command::Delete::new(name(number)).into()).unwrap();
         }
         settle();
         let export = storage.replica().unwrap().export().unwrap();
@@ -286,7 +293,7 @@ mod tests {
             "there is nothing more to give"
         );
         // The copy accepts writes, and they survive a crash.
-        storage.delete(&name(7), now).unwrap();
+        write(command::Delete::new(name(7)).into()).unwrap();
         storage.checkpoint().unwrap();
         drop(storage);
         let storage = RedbStorage::open(&options).unwrap();

@@ -74,12 +74,11 @@ pub(super) use tests::{free_bytes, set_free_bytes};
 mod tests {
     use std::cell::Cell;
 
-    use bytes::Bytes;
-    use weir_protocol::{Append, AppendError, ContentType, Create, Fault, Lifetime, Payload, StreamName, Timestamp};
+    use weir_protocol::{AppendFailure, ContentType, StreamFault, StreamName, Timestamp};
 
     use super::*;
     use crate::backends::redb::{RedbOptions, RedbStorage};
-    use crate::compat::storage::Storage as _;
+    use crate::contract::{Maintenance as _, Messages, Queries as _, Storage as _, StreamConfig};
 
     thread_local! {
         static FREE_BYTES: Cell<u64> = const { Cell::new(u64::MAX) };
@@ -106,24 +105,12 @@ mod tests {
         let name = StreamName::new("a").unwrap();
         let now = Timestamp::from_millis(1).into();
         let text = ContentType::parse("text/plain").unwrap();
-        let create = || Create {
-            content_type: Some(text.clone()),
-            lifetime: Lifetime::Forever,
-            payload: Payload::empty(),
-            closed: false,
-            fork: None,
-        };
-        let append = || Append {
-            content_type: Some(text.clone()),
-            payload: Payload::single(Bytes::from_static(&[b'x'; 1000])).unwrap(),
-            close: false,
-            stream_seq: None,
-            producer: None,
-        };
+        let create = || StreamConfig::new(text.clone());
+        let append = || Messages::of(text.clone(), [[b'x'; 1000]]).unwrap();
         storage.create_stream(&name, create(), now).unwrap();
         storage.append(&name, append(), now).unwrap();
         FREE_BYTES.set(MARGIN_BYTES + 1000 * BYTES_PER_BYTE - 1);
-        let full = Err(AppendError::Fault(Fault::StorageFull));
+        let full = Err(AppendFailure::Fault(StreamFault::StorageFull));
         assert_eq!(storage.append(&name, append(), now), full);
         assert_eq!(storage.head(&name, now).unwrap().next_offset.position(), 1000);
         storage.delete(&name, now).unwrap();

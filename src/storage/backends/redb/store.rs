@@ -357,7 +357,7 @@ impl Store {
     /// Runs `work` and remembers its failure. Refuses to run after one.
     pub(super) fn latch<T>(&self, work: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
         if let Some(failure) = self.failure.get() {
-            return Err(StorageError::Failed(failure.to_string()));
+            return Err(failure.repeated());
         }
         let result = work();
         if let Err(error) = &result

@@ -15,6 +15,7 @@ use weir_protocol::{ListRequest, ReadFrom};
 use weir_storage::Storage;
 
 use crate::model::{World, seen, short};
+use crate::support;
 use crate::support::{Kind, Store};
 
 /// How often the process is killed. `WEIR_CRASH_KILLS` overrides it.
@@ -128,8 +129,8 @@ impl Check {
         }
         for number in first..=found.unwrap_or(0) {
             if found.is_some() {
-                for command in work::batch(self.seed, round, number).commands {
-                    self.world.apply(&command);
+                for (at, command) in work::batch(self.seed, round, number).commands {
+                    self.world.apply(at, &command);
                 }
             }
         }
@@ -177,8 +178,8 @@ impl Check {
         assert_eq!(page, self.world.list(&everything, now));
         self.world.compare_usage(storage, now);
         for name in self.world.streams.keys() {
-            assert_eq!(storage.head(name, now), self.world.head(name, now));
-            let read = storage.read(name, ReadFrom::Start, u64::MAX, now).map(seen);
+            assert_eq!(support::head(storage, name, now), self.world.head(name, now));
+            let read = support::read(storage, name, ReadFrom::Start, u64::MAX, now).map(seen);
             let expected = self.world.read(name, ReadFrom::Start, u64::MAX, now);
             assert!(
                 read == expected,

@@ -3,9 +3,11 @@
 
 use bytes::Bytes;
 use weir_protocol::{Lifetime, Timestamp};
-use weir_storage::retention::{self, Policy, PolicySet};
-use weir_storage::{Batch, Command, Op, RulesVersion};
+use weir_storage::RulesVersion;
+use weir_storage::command::{Batch, Command};
+use weir_storage::features::retention::{self, Policy, PolicySet};
 
+use crate::commands;
 use crate::support::{
     AppendWords as _, BEGIN, CreateWords as _, append, fork, json_messages, json_stream, message, name, offset,
     text_stream,
@@ -22,10 +24,10 @@ pub(crate) fn batch(seed: u64, round: u64, number: u64) -> Batch {
     let mut dice = Dice(seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let mut ops = retention_ops(number, &mut dice);
     if number.is_multiple_of(64) {
-        ops.push(Op::Create(name("text"), text_stream()));
-        ops.push(Op::Create(name("json"), json_stream()));
-        ops.push(Op::Create(name("chatty"), text_stream()));
-        ops.push(Op::Create(name("big"), text_stream()));
+        ops.push(commands::create(name("text"), text_stream()));
+        ops.push(commands::create(name("json"), json_stream()));
+        ops.push(commands::create(name("chatty"), text_stream()));
+        ops.push(commands::create(name("big"), text_stream()));
     }
     for stream in STREAMS {
         if stream == "chatty" || dice.roll(2) == 0 {
@@ -38,39 +40,36 @@ pub(crate) fn batch(seed: u64, round: u64, number: u64) -> Batch {
         let mut create = fork(source, None, 0).lasting(lifetime);
         create.content_type = None;
         let branch = format!("fork/{}", dice.roll(6));
-        ops.push(Op::Create(name(&branch), create));
+        ops.push(commands::create(name(&branch), create));
         ops.push(write(&branch, number, &mut dice));
     }
     if dice.roll(8) == 0 {
-        ops.push(Op::Delete(name(&format!("fork/{}", dice.roll(6)))));
+        ops.push(commands::delete(name(&format!("fork/{}", dice.roll(6)))));
     }
     if dice.roll(40) == 0 {
         let stream = STREAMS[usize::try_from(dice.roll(4)).unwrap()];
-        ops.push(Op::Delete(name(stream)));
+        ops.push(commands::delete(name(stream)));
     }
     if dice.roll(20) == 0 {
-        ops.push(Op::Expire {
-            cutoff: time(number).into(),
-            limit: 1000,
-        });
+        ops.push(commands::expire(time(number).into(), 1000));
     }
     let at = time(number);
     Batch {
-        commands: ops.into_iter().map(|op| Command { at: at.into(), op }).collect(),
         applied: Some(Bytes::from(format!("{round}:{number}"))),
         durable: is_durable(seed, number),
+        ..Batch::of(ops, at.into())
     }
 }
 
 /// Appends to a stream, trims it and forks it, under a quota that is set and removed at random.
-fn retention_ops(number: u64, dice: &mut Dice) -> Vec<Op> {
+fn retention_ops(number: u64, dice: &mut Dice) -> Vec<Command> {
     let mut ops = Vec::new();
     if number == 0 {
-        ops.push(Op::Upgrade(RulesVersion::NEWEST));
-        ops.push(Op::Create(name("trimmed"), text_stream()));
+        ops.push(commands::upgrade(RulesVersion::NEWEST));
+        ops.push(commands::create(name("trimmed"), text_stream()));
     }
     let text = format!("{number:0width$}", width = TRIMMED_BYTES as usize);
-    ops.push(Op::Append(
+    ops.push(commands::append(
         name("trimmed"),
         append("text/plain", message(&text)).by("writer", 0, number),
     ));
@@ -85,10 +84,10 @@ fn retention_ops(number: u64, dice: &mut Dice) -> Vec<Op> {
         policies: Vec::from_iter((dice.roll(3) > 0).then_some(quota)),
     };
     ops.push(match dice.roll(8) {
-        0 => Op::Create(branch, fork("trimmed", None, 0)),
-        1 => Op::Delete(branch),
-        2..5 => Op::Trim(name("trimmed"), offset(before)),
-        _ => Op::Retention(retention::Command {
+        0 => commands::create(branch, fork("trimmed", None, 0)),
+        1 => commands::delete(branch),
+        2..5 => commands::trim(name("trimmed"), offset(before)),
+        _ => Command::from(retention::Command {
             install: (dice.roll(8) == 0).then_some(policies),
             scan: 4,
             sweeps: Vec::new(),
@@ -107,7 +106,7 @@ pub(crate) fn time(number: u64) -> Timestamp {
     Timestamp::from_millis(BEGIN.as_millis() + number * 10)
 }
 
-fn write(stream: &str, number: u64, dice: &mut Dice) -> Op {
+fn write(stream: &str, number: u64, dice: &mut Dice) -> Command {
     let text = format!("{stream} {number} ");
     let append = match stream {
         "json" => append("application/json", json_messages(&[&format!("\"{text}\""), "1", "[]"])),
@@ -121,7 +120,7 @@ fn write(stream: &str, number: u64, dice: &mut Dice) -> Op {
     };
     let append = if dice.roll(100) == 0 { append.closing() } else { append };
     // Not every batch writes to every stream, and only epochs may have gaps.
-    Op::Append(name(stream), append.by("writer", number, 0))
+    commands::append(name(stream), append.by("writer", number, 0))
 }
 
 /// Deterministic random numbers.

@@ -1,8 +1,9 @@
-//! Runs random operations on a simple model and on every backend, and compares all outcomes. No scrub may find damage.
+//! Runs random operations on a simple model and on every backend, and compares all replies. No scrub may find damage.
 
 mod retention;
 mod steps;
 mod sweeps;
+mod transcript;
 mod world;
 
 use std::collections::BTreeMap;
@@ -10,17 +11,17 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::strategy::{Strategy, ValueTree as _};
 use proptest::test_runner::{Config, TestRunner};
-use weir_protocol::{ListRequest, ReadError, ReadFrom, ReadResult, StreamName, TailEvent};
-use weir_storage::retention::Sweep;
-use weir_storage::{
-    Batch, Change, Command, Op, PendingCheckpoint, RedbOptions, RedbStorage, RulesVersion, ScrubCursor,
-};
+use weir_protocol::{Feature, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamName, TailEvent};
+use weir_storage::command::Batch;
+use weir_storage::features::retention::Sweep;
+use weir_storage::{Change, PendingCheckpoint, RedbOptions, RedbStorage, RulesVersion, ScrubCursor};
 use xxhash_rust::xxh3::Xxh3;
 
 use self::steps::{Step, all_names, earlier, steps, steps_with_retention};
 use self::world::Seen;
 pub(crate) use self::world::World;
 use crate::support::{Kind, Store, assert_healthy, past_streams};
+use crate::{commands, support};
 
 /// Number of random runs for a persistent backend. `WEIR_MODEL_CASES` overrides it.
 const CASES: u32 = 40;
@@ -87,7 +88,7 @@ fn released_retention_rules_are_unchanged() {
     assert_eq!(digest_of_rules(5, &steps_with_retention()), 17_271_012_040_190_554_442);
 }
 
-/// Hashes the commands and outcomes of fixed histories, which stay at this version.
+/// Hashes the commands and replies of fixed histories, which stay at this version.
 fn digest_of_rules(version: u32, steps: &impl Strategy<Value = Vec<Step>>) -> u64 {
     let mut runner = TestRunner::deterministic();
     let mut rules = Xxh3::new();
@@ -103,7 +104,7 @@ fn digest_of_rules(version: u32, steps: &impl Strategy<Value = Vec<Step>>) -> u6
 
 /// A backend and its model.
 struct Run {
-    /// All commands and their outcomes, as text.
+    /// All commands and their replies, as text.
     applications: String,
     rules: RulesVersion,
     store: Store,
@@ -118,12 +119,9 @@ impl Run {
     fn new(kind: Kind, rules: RulesVersion) -> Self {
         let (store, mut world) = (Store::new(kind), World::default());
         if rules > RulesVersion::FIRST {
-            let upgrade = Command {
-                at: store.at(),
-                op: Op::Upgrade(rules),
-            };
-            world.apply(&upgrade);
-            store.apply(vec![upgrade.op]);
+            let upgrade = commands::upgrade(rules);
+            world.apply(store.at(), &upgrade);
+            store.apply(vec![upgrade]);
         }
         Self {
             applications: String::new(),
@@ -138,7 +136,9 @@ impl Run {
 
     fn all(mut self, steps: &[Step]) {
         let past = self.store.batch(past_streams().collect());
-        past.commands.iter().for_each(|command| drop(self.world.apply(command)));
+        past.commands
+            .iter()
+            .for_each(|(at, command)| drop(self.world.apply(*at, command)));
         self.world.take_changes();
         self.store.storage().apply(past).unwrap();
         // A slow scrub, between whose steps everything else happens.
@@ -155,7 +155,7 @@ impl Run {
         self.compare();
         self.store.maintain();
         self.compare();
-        if self.rules.has_retention() {
+        if self.rules.has(Feature::Retention) {
             // Housekeeping has left holes in the files.
             self.reopen();
             self.compare();
@@ -217,24 +217,24 @@ impl Run {
                 applied,
             } => {
                 let mut commands = Vec::new();
-                let mut outcomes = Vec::new();
+                let mut replies = Vec::new();
                 for write in writes {
                     let op = write.op(&self.world, now);
                     let at = earlier(now, write.back_millis);
-                    let command = Command { at, op };
-                    outcomes.push(self.world.apply(&command));
-                    commands.push(command);
+                    replies.push(self.world.apply(at, &op));
+                    commands.push((at, op));
                 }
-                self.applications += &format!("{commands:?} {outcomes:?}\n");
+                self.applications += &transcript::line(&commands, &replies);
                 let applied = applied.map(|number| Bytes::from(vec![number; 3]));
                 self.applied = applied.clone().or(self.applied.take());
                 let batch = Batch {
                     commands,
                     applied,
                     durable: *durable,
+                    ..Batch::default()
                 };
                 let response = self.store.storage().apply(batch).unwrap();
-                assert_eq!(response.outcomes, outcomes);
+                assert_eq!(response.replies, replies);
                 assert_eq!(by_stream(response.changes), by_stream(self.world.take_changes()));
             }
             Step::Pass { millis } => {
@@ -263,22 +263,26 @@ impl Run {
             Step::Checkpoint => self.store.storage().checkpoint().unwrap(),
             Step::BeginCheckpoint { applied } => {
                 let applied = Bytes::from(vec![*applied; 3]);
-                #[expect(deprecated, reason = "this form works with every backend")]
-                let pending = self.store.storage().begin_checkpoint(applied.clone());
-                self.pending.push(pending.unwrap());
+                if let Some(replica) = self.store.storage().replica() {
+                    self.pending.push(replica.try_checkpoint(applied.clone()).unwrap());
+                } else {
+                    let mut batch = self.store.batch(Vec::new());
+                    batch.applied = Some(applied.clone());
+                    self.store.storage().apply(batch).unwrap();
+                }
                 self.applied = Some(applied);
             }
-            // A step of its own would change the sequences whose outcomes are recorded for the releases.
+            // A step of its own would change the sequences whose replies are recorded for the releases.
             Step::EndCheckpoints => {
                 self.end_checkpoints();
-                if let Some(replica) = self.store.contract().replica() {
+                if let Some(replica) = self.store.storage().replica() {
                     replica.flush_partly().unwrap();
                 }
             }
             Step::Export => drop(self.store.storage().replica().map(|replica| replica.export().unwrap())),
             Step::Upgrade => {
                 self.rules = RulesVersion::NEWEST;
-                self.apply(Op::Upgrade(self.rules));
+                self.apply(commands::upgrade(self.rules));
             }
             Step::PlanSweeps => self.plan_sweeps(),
             Step::Sweep => self.sweep(),
@@ -293,7 +297,7 @@ impl Run {
         assert_healthy(&**storage);
         self.world.compare_usage(&**storage, now);
         for name in all_names() {
-            assert_eq!(storage.head(&name, now), self.world.head(&name, now));
+            assert_eq!(support::head(&**storage, &name, now), self.world.head(&name, now));
             self.compare_read(&name, ReadFrom::Start, u64::MAX);
         }
         self.compare_list(&ListRequest {
@@ -306,8 +310,8 @@ impl Run {
 
     fn compare_read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) {
         let now = self.store.at();
-        let response = self.store.storage().read(name, from, max_bytes, now).map(seen);
-        let expected: Result<Seen, ReadError> = self.world.read(name, from, max_bytes, now);
+        let response = support::read(&**self.store.storage(), name, from, max_bytes, now).map(seen);
+        let expected: Result<Seen, ReadFailure> = self.world.read(name, from, max_bytes, now);
         assert!(
             response == expected,
             "{:?} reads {name} from {from:?}, at most {max_bytes}: {}\ninstead of {}",

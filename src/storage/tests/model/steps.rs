@@ -7,10 +7,12 @@ use weir_protocol::{
     Append, Create, ForkRequest, Lifetime, Offset, Payload, ProducerHeaders, ReadFrom, Retention, StreamName,
     StreamSeq, Timestamp, Window,
 };
-use weir_storage::retention::{self, Policy};
-use weir_storage::{Moment, Op};
+use weir_storage::Moment;
+use weir_storage::command::Command;
+use weir_storage::features::retention::{self, Policy};
 
 use super::world::World;
+use crate::commands;
 use crate::support::{content_type, name, offset};
 
 /// Few names, so that operations affect the same streams.
@@ -341,13 +343,13 @@ impl Position {
 
 impl Write {
     /// Converts this to an operation, based on the model's state.
-    pub(crate) fn op(&self, world: &World, now: Moment) -> Op {
+    pub(crate) fn op(&self, world: &World, now: Moment) -> Command {
         self.what.op(world, now)
     }
 }
 
 impl What {
-    fn op(&self, world: &World, now: Moment) -> Op {
+    fn op(&self, world: &World, now: Moment) -> Command {
         match self {
             What::Create {
                 name,
@@ -386,7 +388,7 @@ impl What {
                     closed: *closed,
                     fork,
                 };
-                Op::Create(name.name(world), create)
+                commands::create(name.name(world), create)
             }
             What::Append {
                 name,
@@ -411,24 +413,21 @@ impl What {
                     stream_seq: seq.map(|seq| StreamSeq::new(&format!("{seq:03}")).unwrap()),
                     producer: producer.map(|by| by.headers(stream)),
                 };
-                Op::Append(name, append)
+                commands::append(name, append)
             }
-            What::Delete(name) => Op::Delete(name.name(world)),
-            What::Touch(name) => Op::Touch(name.name(world)),
-            What::Expire { grace_millis } => Op::Expire {
-                cutoff: earlier(now, *grace_millis),
-                limit: 1000,
-            },
+            What::Delete(name) => commands::delete(name.name(world)),
+            What::Touch(name) => commands::touch(name.name(world)),
+            What::Expire { grace_millis } => commands::expire(earlier(now, *grace_millis), 1000),
             What::Trim(name, place) => trim(world, name.name(world), *place),
             What::Limited(retention, what) => match what.op(world, now) {
-                create @ Op::Create(..) => create.with_window(Window {
-                    retention: *retention,
-                    ..Window::default()
-                }),
+                Command::Create(mut create) => {
+                    create.window.retention = *retention;
+                    Command::Create(create)
+                }
                 other => other,
             },
             What::Policy { policy, is_stale } => change_policy(world, policy, *is_stale),
-            What::Scan(streams) => Op::Retention(retention::Command {
+            What::Scan(streams) => Command::from(retention::Command {
                 scan: *streams,
                 ..retention::Command::default()
             }),
@@ -436,16 +435,16 @@ impl What {
     }
 }
 
-fn trim(world: &World, name: StreamName, place: Position) -> Op {
+fn trim(world: &World, name: StreamName, place: Position) -> Command {
     let stream = world.streams.get(&name);
     let tail = stream.map_or(0, super::world::Stream::tail);
     let before = place.offset(world, &name).map_or(tail, Offset::position);
     // The proposer verifies that a JSON message begins there.
     let json = stream.filter(|stream| stream.content_type.is_json() && before <= tail);
-    Op::Trim(name, offset(json.map_or(before, |stream| stream.boundary(before))))
+    commands::trim(name, offset(json.map_or(before, |stream| stream.boundary(before))))
 }
 
-fn change_policy(world: &World, policy: &Policy, is_stale: bool) -> Op {
+fn change_policy(world: &World, policy: &Policy, is_stale: bool) -> Command {
     let mut set = world.policies.set.clone();
     set.revision += u64::from(!is_stale);
     set.policies.retain(|other| other.prefix != policy.prefix);
@@ -453,7 +452,7 @@ fn change_policy(world: &World, policy: &Policy, is_stale: bool) -> Op {
         set.policies.push(policy.clone());
         set.policies.sort_by(|left, right| left.prefix.cmp(&right.prefix));
     }
-    Op::Retention(retention::Command {
+    Command::from(retention::Command {
         install: Some(set),
         ..retention::Command::default()
     })

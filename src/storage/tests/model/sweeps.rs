@@ -1,8 +1,8 @@
 //! What a group's leader does for retention. Any other steps can come between planning a sweep and applying it.
 
 use weir_protocol::{StreamName, Timestamp, Window};
-use weir_storage::retention::{self, Limits, Sweep};
-use weir_storage::{Command, Op};
+use weir_storage::command::Command;
+use weir_storage::features::retention::{self, Limits, Sweep};
 
 use super::Run;
 use super::world::Life;
@@ -32,10 +32,10 @@ impl Run {
 
     /// Applies the planned sweeps. They may drop only what the limits allow now.
     pub(super) fn sweep(&mut self) {
-        self.apply(Op::Retention(retention::Command {
+        self.apply(retention::Command {
             sweeps: self.sweeps.clone(),
             ..retention::Command::default()
-        }));
+        });
         for (name, window) in self.windows() {
             let allowed = *self.world.earliest_bounds(&name, self.store.now.as_millis()).end();
             let stream = self.world.streams.get_mut(&name).unwrap();
@@ -55,10 +55,10 @@ impl Run {
     /// Does all work that the store asks for. Afterwards, no stream has an excess.
     pub(super) fn settle(&mut self) {
         while retention::has_scans(&**self.store.storage()).unwrap() {
-            self.apply(Op::Retention(retention::Command {
+            self.apply(retention::Command {
                 scan: 3,
                 ..retention::Command::default()
-            }));
+            });
         }
         self.store.pass_seconds(SETTLE_SECONDS);
         self.plan_sweeps();
@@ -76,13 +76,9 @@ impl Run {
     }
 
     /// Applies one command to the store and to the model.
-    pub(super) fn apply(&mut self, op: Op) {
-        let command = Command {
-            at: self.store.at(),
-            op,
-        };
-        let outcome = self.world.apply(&command);
-        assert_eq!(self.store.apply(vec![command.op]).outcomes, [outcome]);
+    pub(super) fn apply(&mut self, op: Command) {
+        let reply = self.world.apply(self.store.at(), &op);
+        assert_eq!(self.store.apply(vec![op]).replies, [reply]);
     }
 
     fn windows(&self) -> Vec<(StreamName, Window)> {
@@ -91,13 +87,7 @@ impl Run {
             .streams
             .iter()
             .filter(|(_, stream)| stream.life == Life::Live);
-        let window = |name| {
-            self.store
-                .storage()
-                .head_described(name, LONG_AGO.into())
-                .unwrap()
-                .window
-        };
+        let window = |name| self.store.storage().head(name, LONG_AGO.into()).unwrap().window;
         live.map(|(name, _)| (name.clone(), window(name))).collect()
     }
 }

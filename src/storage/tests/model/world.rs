@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{
-    Append, AppendError, Appended, ContentType, Create, CreateError, CreateStreamResult, Created, DeleteError, Fault,
-    Feature, ForkRequest, HeadError, Incarnation, Lifetime, ListPage, ListRequest, Offset, ProducerAck, ReadError,
-    ReadFrom, Retention, StreamMetadata, StreamName, StreamSummary, TailEvent, Timestamp,
+    Append, AppendFailure, Appended, ContentType, Create, CreateFailure, CreateStreamResult, Created, DeleteFailure,
+    Feature, ForkRequest, HeadFailure, Incarnation, Lifetime, ListPage, ListRequest, Offset, ProducerAck, ReadFailure,
+    ReadFrom, Retention, StreamFault, StreamMetadata, StreamName, StreamSummary, TailEvent, Timestamp,
 };
-use weir_storage::{Change, Command, Expired, Moment, Op, Outcome, RulesVersion, UNSETTLED_END};
+use weir_storage::command::{Command, Reply, Target};
+use weir_storage::{Change, Expired, Moment, RulesVersion};
 
 use super::retention::{Kept, Policies};
 
@@ -178,39 +180,33 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn apply(&mut self, command: &Command) -> Outcome {
-        let at = command.at;
-        match &command.op {
-            Op::Create(name, create) => Outcome::Create(self.create(name, create, Retention::default(), at)),
-            Op::Windowed(window, op) => match &**op {
-                Op::Create(name, create) => Outcome::Create(self.create(name, create, window.retention, at)),
-                _ => unreachable!("the model has one group"),
-            },
-            Op::Trim(name, before) => Outcome::Trim(self.trim(name, *before, at)),
-            Op::Retention(command) => Outcome::Retention {
-                installed: self.policies.apply(command, at),
-            },
-            Op::Append(name, append) => Outcome::Append(self.append(name, append, at)),
-            Op::Delete(name) => Outcome::Delete(self.delete(name, at)),
-            Op::Touch(name) => {
-                if let Some(stream) = self.streams.get_mut(name).filter(|stream| stream.life == Life::Live)
+    pub(crate) fn apply(&mut self, at: Moment, command: &Command) -> Reply {
+        let target = Target::Unchecked;
+        match command {
+            Command::Create(create) => {
+                Reply::Create(target.reply(self.create(&create.name, &create.request, create.window.retention, at)))
+            }
+            Command::Trim(trim) => Reply::Trim(target.reply(self.trim(&trim.name, trim.before, at))),
+            Command::Retention(command) => Reply::Retention(self.policies.apply(command, at)),
+            Command::Append(append) => Reply::Append(target.reply(self.append(&append.name, &append.request, at))),
+            Command::Delete(delete) => Reply::Delete(target.reply(self.delete(&delete.name, at))),
+            Command::Touch(touch) => {
+                if let Some(stream) = self
+                    .streams
+                    .get_mut(&touch.name)
+                    .filter(|stream| stream.life == Life::Live)
                     && !stream.is_over(at)
                 {
                     stream.renew(at);
                 }
-                Outcome::Touch
+                Reply::Touch(())
             }
-            Op::Expire { cutoff, .. } => Outcome::Expire(self.expire(*cutoff, at)),
-            Op::Upgrade(rules) => {
-                self.rules = *rules;
-                Outcome::Upgrade
+            Command::Expire(expire) => Reply::Expire(self.expire(expire.cutoff, at)),
+            Command::Upgrade(upgrade) => {
+                self.rules = upgrade.rules;
+                Reply::Upgrade(())
             }
-            Op::Fork(..) | Op::Retain(_) | Op::Release(_) | Op::Acknowledge { .. } | Op::Probe(_) => {
-                unreachable!("the model has one group")
-            }
-            Op::If(..) => unreachable!("the model has no preconditions"),
-            Op::Subscription(_) => unreachable!("the model has no subscriptions"),
-            Op::Tier(_) => unreachable!("the model has no cold tier"),
+            other => unreachable!("the model has no {other:?}"),
         }
     }
 
@@ -261,7 +257,7 @@ impl World {
         create: &Create,
         limits: Retention,
         at: Moment,
-    ) -> Result<Created, CreateError> {
+    ) -> Result<Created, CreateFailure> {
         if let Some(stream) = self.streams.get_mut(name) {
             if !stream.is_over(at) {
                 let confirmed = confirm(stream, create, limits)?;
@@ -276,11 +272,13 @@ impl World {
                     return confirm(stream, create, limits);
                 }
                 if !stream.has_surely_ended(at) {
-                    return Err(CreateError::Fault(Fault::Unavailable(UNSETTLED_END)));
+                    return Err(CreateFailure::Fault(StreamFault::Unavailable(
+                        FaultReason::UnsettledEnd,
+                    )));
                 }
             }
             if self.has_forks(stream.id) {
-                return Err(CreateError::NameHeld);
+                return Err(CreateFailure::NameHeld);
             }
             self.end(name, Life::Expired);
         }
@@ -324,37 +322,37 @@ impl World {
         create: &Create,
         request: &ForkRequest,
         at: Moment,
-    ) -> Result<(), CreateError> {
+    ) -> Result<(), CreateFailure> {
         let source = self.streams.get(&request.source).filter(|source| !source.is_over(at));
-        let source = source.ok_or(CreateError::SourceNotFound)?;
+        let source = source.ok_or(CreateFailure::SourceNotFound)?;
         if source.life == Life::Deleted {
-            return Err(CreateError::SourceGone);
+            return Err(CreateFailure::SourceGone);
         }
         if let Some(given) = &create.content_type
             && given.essence() != source.content_type.essence()
         {
-            return Err(CreateError::SourceTypeMismatch(source.content_type.clone()));
+            return Err(CreateFailure::SourceTypeMismatch(source.content_type.clone()));
         }
         let anchor = request.offset.map_or(source.tail(), Offset::position);
         if anchor > source.tail() {
-            return Err(CreateError::ForkOffsetBeyondTail);
+            return Err(CreateFailure::ForkOffsetBeyondTail);
         }
         let earliest = source.kept.earliest;
         if anchor < earliest {
-            return Err(CreateError::ForkOffsetTrimmed(offset(earliest)));
+            return Err(CreateFailure::ForkOffsetTrimmed(offset(earliest)));
         }
         (stream.kept.earliest, stream.kept.inherited_from) = (earliest, earliest);
         let (rest, is_cut) = source.from(anchor);
         let after_anchor = if source.content_type.is_json() {
             if is_cut {
-                return Err(CreateError::ForkOffsetInvalid);
+                return Err(CreateFailure::ForkOffsetInvalid);
             }
             let count = usize::try_from(request.sub_offset).unwrap();
-            bytes(rest.get(..count).ok_or(CreateError::ForkSubOffsetOvershoot)?)
+            bytes(rest.get(..count).ok_or(CreateFailure::ForkSubOffsetOvershoot)?)
         } else {
             let next = rest.first().map_or(0, |message| message.len() as u64);
             if request.sub_offset > next {
-                return Err(CreateError::ForkSubOffsetOvershoot);
+                return Err(CreateFailure::ForkSubOffsetOvershoot);
             }
             request.sub_offset
         };
@@ -376,11 +374,11 @@ impl World {
         Ok(())
     }
 
-    fn append(&mut self, name: &StreamName, append: &Append, at: Moment) -> Result<Appended, AppendError> {
+    fn append(&mut self, name: &StreamName, append: &Append, at: Moment) -> Result<Appended, AppendFailure> {
         let stream = self.streams.get_mut(name).filter(|stream| !stream.is_over(at));
-        let stream = stream.ok_or(AppendError::NotFound)?;
+        let stream = stream.ok_or(AppendFailure::NotFound)?;
         if stream.life == Life::Deleted {
-            return Err(AppendError::Gone);
+            return Err(AppendFailure::Gone);
         }
         let tail = offset(stream.tail());
         let appended = |stream: &Stream, producer: Option<(u64, u64, bool)>| Appended {
@@ -397,7 +395,7 @@ impl World {
             let is_plain_close = append.close && tuple.is_none() && append.payload.is_empty();
             let is_same_close = tuple.is_some() && tuple == stream.closed_by;
             if !(is_plain_close || is_same_close) {
-                return Err(AppendError::Closed { next_offset: tail });
+                return Err(AppendFailure::Closed { next_offset: tail });
             }
             stream.renew(at);
             return Ok(appended(stream, tuple.map(|(_, epoch, seq)| (epoch, seq, true))));
@@ -405,12 +403,12 @@ impl World {
         if !append.payload.is_empty()
             && append.content_type.as_ref().map(ContentType::essence) != Some(stream.content_type.essence())
         {
-            return Err(AppendError::ContentTypeMismatch(stream.content_type.clone()));
+            return Err(AppendFailure::ContentTypeMismatch(stream.content_type.clone()));
         }
         if let Some((id, epoch, seq)) = &tuple {
             match stream.producers.get(id) {
                 Some((current_epoch, _)) if epoch < current_epoch => {
-                    return Err(AppendError::EpochFenced {
+                    return Err(AppendFailure::EpochFenced {
                         current_epoch: *current_epoch,
                     });
                 }
@@ -420,16 +418,16 @@ impl World {
                     return Ok(appended(stream, Some((*epoch, last, true))));
                 }
                 Some((current_epoch, last)) if epoch == current_epoch && *seq > last + 1 => {
-                    return Err(AppendError::SequenceGap {
+                    return Err(AppendFailure::SequenceGap {
                         expected: last + 1,
                         received: *seq,
                     });
                 }
                 Some((current_epoch, _)) if epoch > current_epoch && *seq > 0 => {
-                    return Err(AppendError::EpochMustStartAtZero);
+                    return Err(AppendFailure::EpochMustStartAtZero);
                 }
                 None if *seq > 0 => {
-                    return Err(AppendError::SequenceGap {
+                    return Err(AppendFailure::SequenceGap {
                         expected: 0,
                         received: *seq,
                     });
@@ -443,7 +441,7 @@ impl World {
                 .as_ref()
                 .is_some_and(|last| last.as_bytes() >= seq.as_str().as_bytes())
             {
-                return Err(AppendError::StreamSeqRegression);
+                return Err(AppendFailure::StreamSeqRegression);
             }
             stream.last_seq = Some(seq.as_str().to_owned());
         }
@@ -466,10 +464,10 @@ impl World {
         Ok(response)
     }
 
-    fn delete(&mut self, name: &StreamName, at: Moment) -> Result<(), DeleteError> {
+    fn delete(&mut self, name: &StreamName, at: Moment) -> Result<(), DeleteFailure> {
         match self.streams.get(name).filter(|stream| !stream.is_over(at)) {
-            None => Err(DeleteError::NotFound),
-            Some(stream) if stream.life == Life::Deleted => Err(DeleteError::Gone),
+            None => Err(DeleteFailure::NotFound),
+            Some(stream) if stream.life == Life::Deleted => Err(DeleteFailure::Gone),
             Some(_) => {
                 self.end(name, Life::Deleted);
                 Ok(())
@@ -511,11 +509,11 @@ impl World {
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Result<Seen, ReadError> {
+    ) -> Result<Seen, ReadFailure> {
         let stream = self.streams.get(name).filter(|stream| !stream.is_over(now));
-        let stream = stream.ok_or(ReadError::NotFound)?;
+        let stream = stream.ok_or(ReadFailure::NotFound)?;
         if stream.life == Life::Deleted {
-            return Err(ReadError::Gone);
+            return Err(ReadFailure::Gone);
         }
         let start = match from {
             ReadFrom::Start => stream.kept.earliest,
@@ -523,14 +521,14 @@ impl World {
             ReadFrom::At(offset) => offset.position(),
         };
         if start > stream.tail() {
-            return Err(ReadError::OffsetBeyondTail);
+            return Err(ReadFailure::OffsetBeyondTail);
         }
         if start < stream.kept.earliest {
-            return Err(ReadError::OffsetTrimmed(offset(stream.kept.earliest)));
+            return Err(ReadFailure::OffsetTrimmed(offset(stream.kept.earliest)));
         }
         let (rest, is_cut) = stream.from(start);
         if is_cut && stream.content_type.is_json() && max_bytes != weir_protocol::Read::TO_BOUNDARY {
-            return Err(ReadError::OffsetInvalid);
+            return Err(ReadFailure::OffsetInvalid);
         }
         let mut messages: Vec<Vec<u8>> = Vec::new();
         for message in rest {
@@ -555,10 +553,10 @@ impl World {
         })
     }
 
-    pub(crate) fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
+    pub(crate) fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadFailure> {
         match self.streams.get(name).filter(|stream| !stream.is_over(now)) {
-            None => Err(HeadError::NotFound),
-            Some(stream) if stream.life == Life::Deleted => Err(HeadError::Gone),
+            None => Err(HeadFailure::NotFound),
+            Some(stream) if stream.life == Life::Deleted => Err(HeadFailure::Gone),
             Some(stream) => Ok(stream.metadata(now)),
         }
     }
@@ -590,9 +588,9 @@ fn created(stream: &Stream, status: CreateStreamResult) -> Created {
     }
 }
 
-fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Created, CreateError> {
+fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Created, CreateFailure> {
     if stream.life == Life::Deleted {
-        return Err(CreateError::NameHeld);
+        return Err(CreateFailure::NameHeld);
     }
     let asked_type = create.content_type.as_ref().map(ContentType::essence);
     let same_type = match asked_type {
@@ -604,7 +602,7 @@ fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Create
         }
     };
     if !same_type {
-        return Err(CreateError::ConfigMismatch("content type"));
+        return Err(CreateFailure::ConfigMismatch(Mismatch::ContentType));
     }
     let inherits = create.fork.is_some() && create.lifetime == Lifetime::Forever;
     let same_lifetime = match &stream.fork {
@@ -612,10 +610,10 @@ fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Create
         _ => create.lifetime == stream.lifetime,
     };
     if !same_lifetime {
-        return Err(CreateError::ConfigMismatch("lifetime"));
+        return Err(CreateFailure::ConfigMismatch(Mismatch::Lifetime));
     }
     if create.closed != stream.closed {
-        return Err(CreateError::ConfigMismatch("closed state"));
+        return Err(CreateFailure::ConfigMismatch(Mismatch::ClosedState));
     }
     let same_origin = match (&create.fork, &stream.fork) {
         (None, None) => true,
@@ -635,10 +633,10 @@ fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Create
         _ => false,
     };
     if !same_origin {
-        return Err(CreateError::ConfigMismatch("fork origin"));
+        return Err(CreateFailure::ConfigMismatch(Mismatch::ForkOrigin));
     }
     if limits.is_limited() && limits != stream.kept.own_limits {
-        return Err(CreateError::ConfigMismatch("retention"));
+        return Err(CreateFailure::ConfigMismatch(Mismatch::Retention));
     }
     Ok(created(stream, CreateStreamResult::AlreadyExists))
 }

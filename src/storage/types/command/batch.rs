@@ -9,7 +9,6 @@ use crate::types::size_limits::Room;
 
 /// Commands that are applied in order, in one transaction.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Batch {
     /// The commands, each with its time. Within one store the steady clock should not run backwards. If it does, no stream's TTL
     /// gets shorter.
@@ -23,13 +22,12 @@ pub struct Batch {
     /// Whether readers may see the first commands before the last, so that the batch's changes need not fit into memory at once.
     /// Checkpoints and exports still have all of it or nothing.
     pub is_divisible: bool,
-    /// Present if the store has limits.
-    pub(crate) room: Option<Room>,
+    /// Set by [`Limited`](crate::backends::Limited).
+    pub room: Option<Room>,
 }
 
 impl Batch {
     /// Commands that happen at the same time. The batch is not durable.
-    #[doc(hidden)]
     pub fn of(commands: impl IntoIterator<Item = impl Into<Command>>, at: Moment) -> Self {
         Self {
             commands: commands.into_iter().map(|command| (at, command.into())).collect(),
@@ -40,7 +38,6 @@ impl Batch {
 
 /// The result of a batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Applied {
     /// One per command, in order.
     pub replies: Vec<Reply>,
@@ -49,7 +46,7 @@ pub struct Applied {
     /// Whether the batch queued work for subscriptions.
     pub has_work: bool,
     /// What is left of [`Batch::room`].
-    pub(crate) room: Option<Room>,
+    pub room: Option<Room>,
 }
 
 /// A stream has a new tail, or is gone.

@@ -25,18 +25,14 @@ use weir_protocol::{
 };
 
 pub use self::batch::{Applied, Batch, Change};
-#[doc(hidden)]
 pub use self::groups::{Acknowledge, Attach, Detach, Install, Probe, Release, Retain, RetainSource};
-#[doc(hidden)]
 pub use self::reply::{Refusal, Target, WriteReply, unconditional};
 pub use self::streams::Expired;
-#[doc(hidden)]
 pub use self::streams::{Append, CancelImport, Create, Delete, Expire, Import, Touch, Trim, Upgrade};
 use crate::types::reference::{Probed, Retained};
 use crate::types::{retention, split, tier};
 
 /// One kind of command.
-#[doc(hidden)]
 pub trait Operation: Into<Command> {
     /// Its result.
     type Output;
@@ -51,21 +47,20 @@ macro_rules! operations {
         writes { $($write:ident -> $value:ty, $error:ty;)+ }
         others { $($other:ident($operation:ty) -> $reply:ty;)+ }
     ) => {
-        /// Any [`Operation`]; `into()` makes one. The variants are internal to Weir's crates, and releases add more.
+        /// Any [`Operation`]; `into()` makes one.
         #[derive(Debug, Clone)]
         pub enum Command {
             // Boxed, as a command is moved many times between a request and the store.
-            $(#[doc(hidden)] $write(Box<$write>),)+
-            $(#[doc(hidden)] $other(Box<$operation>),)+
+            $(#[doc = concat!("See [`", stringify!($write), "`].")] $write(Box<$write>),)+
+            $(#[doc = concat!("See [`", stringify!($operation), "`].")] $other(Box<$operation>),)+
         }
 
-        /// The reply to a [`Command`]; [`Operation::output`] reads it. The variants are internal to Weir's crates, and releases
-        /// add more.
+        /// The reply to a [`Command`]; [`Operation::output`] reads it.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub enum Reply {
-            $(#[doc(hidden)] $write(WriteReply<$value, $error>),)+
-            $(#[doc(hidden)] $other($reply),)+
-            #[doc(hidden)]
+            $(#[doc = concat!("To [`Command::", stringify!($write), "`].")] $write(WriteReply<$value, $error>),)+
+            $(#[doc = concat!("To [`Command::", stringify!($other), "`].")] $other($reply),)+
+            /// The command was not run.
             Refused(Refusal),
         }
 
@@ -142,7 +137,6 @@ operations! {
 
 impl Command {
     /// The field `precondition`, if the operation has one.
-    #[doc(hidden)]
     #[inline]
     pub fn precondition_mut(&mut self) -> Option<&mut Option<Precondition>> {
         match self {

@@ -9,8 +9,6 @@ use crate::types::version::RulesVersion;
 
 /// Creates a stream or a fork, or confirms that it exists.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Create {
     /// The stream.
     pub name: StreamName,
@@ -28,8 +26,6 @@ pub struct Create {
     pub origin: Option<ResolvedOrigin>,
     /// The snapshot of a source in another group.
     pub inherited_snapshot: Option<Offset>,
-    /// The rules frame the messages if the stream inherits the type JSON. Only the released trait needs that.
-    pub(crate) is_unframed: bool,
 }
 
 impl Create {
@@ -45,15 +41,12 @@ impl Create {
             start_timeout: None,
             origin: None,
             inherited_snapshot: None,
-            is_unframed: false,
         }
     }
 }
 
 /// Appends, closes, or both.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Append {
     /// The stream.
     pub name: StreamName,
@@ -81,8 +74,6 @@ impl Append {
 
 /// Deletes a stream.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Delete {
     /// The stream.
     pub name: StreamName,
@@ -103,8 +94,6 @@ impl Delete {
 
 /// Drops the beginning of a stream, and returns its earliest offset.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Trim {
     /// The stream.
     pub name: StreamName,
@@ -128,8 +117,6 @@ impl Trim {
 
 /// Adds a part to an import.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Import {
     /// The stream.
     pub name: StreamName,
@@ -147,8 +134,6 @@ impl Import {
 
 /// Discards an unfinished import.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct CancelImport {
     /// The stream.
     pub name: StreamName,
@@ -166,8 +151,6 @@ impl CancelImport {
 
 /// Renews a stream's TTL after a read.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Touch {
     /// The stream.
     pub name: StreamName,
@@ -183,8 +166,6 @@ impl Touch {
 
 /// Removes streams whose deadline has passed.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Expire {
     /// Streams with a later deadline stay.
     pub cutoff: Moment,
@@ -211,8 +192,6 @@ pub struct Expired {
 
 /// Applies all later commands by newer rules. It never goes back to earlier ones.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Upgrade {
     /// Their version.
     pub rules: RulesVersion,

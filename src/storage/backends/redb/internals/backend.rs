@@ -377,8 +377,8 @@ mod tests {
     use weir_protocol::{ContentType, Create, Lifetime, Payload, StreamName, Timestamp};
 
     use crate::backends::redb::{RedbOptions, RedbStorage};
-    use crate::compat::op::{Batch, Command, Op};
-    use crate::compat::storage::Storage as _;
+    use crate::contract::{Maintenance as _, Queries as _, Storage as _};
+    use crate::types::command::{self, Batch};
 
     fn create(storage: &RedbStorage, name: &str, durable: bool) {
         let create = Create {
@@ -388,14 +388,11 @@ mod tests {
             closed: false,
             fork: None,
         };
-        let op = Op::Create(StreamName::new(name).unwrap(), create);
+        let create = command::Create::new(StreamName::new(name).unwrap(), create);
         let batch = Batch {
-            commands: vec![Command {
-                at: Timestamp::from_millis(1).into(),
-                op,
-            }],
             applied: Some(name.to_owned().into()),
             durable,
+            ..Batch::of([create], Timestamp::from_millis(1).into())
         };
         storage.apply(batch).unwrap();
     }

@@ -9,7 +9,7 @@ use weir_protocol::StreamName;
 
 use super::may_block::{append, append_bytes, create, open};
 use crate::backends::redb::RedbStorage;
-use crate::compat::storage::Storage as _;
+use crate::contract::{Maintenance as _, Queries as _, Storage as _};
 use crate::types::memtable_budget::MemtableBudget;
 use crate::types::moment::Moment;
 

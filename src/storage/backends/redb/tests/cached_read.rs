@@ -5,7 +5,7 @@ use weir_protocol::{Offset, ReadFrom, StreamName};
 use super::may_block::{append, append_bytes, create, open};
 use crate::backends::redb::internals::cached_read::SKIPPED_AFTER_MISS;
 use crate::backends::redb::{RedbOptions, RedbStorage};
-use crate::compat::storage::Storage as _;
+use crate::contract::{Maintenance as _, Queries as _, Storage as _};
 use crate::types::moment::Moment;
 
 fn name() -> StreamName {
@@ -16,7 +16,7 @@ fn name() -> StreamName {
 fn try_read(store: &RedbStorage, position: u64) -> Option<u64> {
     let (from, now) = (ReadFrom::At(Offset::new(position).unwrap()), Moment::default());
     let result = store.replica().unwrap().try_read(&name(), from, u64::MAX, now)?;
-    assert_eq!(result, store.read_described(&name(), from, u64::MAX, now));
+    assert_eq!(result, store.read(&name(), from, u64::MAX, now));
     Some(result.unwrap().stored_bytes())
 }
 
@@ -39,7 +39,7 @@ fn cached_read_gives_up_on_cache_miss() {
     // Several rows, as an open table keeps its root page.
     append_bytes(&store, 200_000);
     store.checkpoint().unwrap();
-    let head = store.head_described(&name(), Moment::default());
+    let head = store.head(&name(), Moment::default());
     assert_eq!(try_read(&store, 0), None);
     for _ in 0..SKIPPED_AFTER_MISS {
         assert_eq!(store.replica().unwrap().try_head(&name(), Moment::default()), None);

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use weir_protocol::{Append, ContentType, Create, Lifetime, Payload, StreamName, Timestamp};
 
 use crate::backends::redb::{RedbOptions, RedbStorage};
-use crate::compat::op::{Batch, Command, Op};
-use crate::compat::storage::Storage as _;
+use crate::contract::{Maintenance as _, Queries as _, Storage as _};
+use crate::types::command::{self, Batch, Command};
 
 const APPENDED_BYTES: usize = 1 << 20;
 
@@ -18,15 +18,8 @@ pub(super) fn open(dir: &tempfile::TempDir) -> RedbStorage {
     RedbStorage::open(&options).unwrap()
 }
 
-pub(crate) fn apply(storage: &RedbStorage, op: Op) {
-    let batch = Batch {
-        commands: vec![Command {
-            at: Timestamp::from_millis(1).into(),
-            op,
-        }],
-        applied: None,
-        durable: false,
-    };
+pub(crate) fn apply(storage: &RedbStorage, op: Command) {
+    let batch = Batch::of([op], Timestamp::from_millis(1).into());
     storage.apply(batch).unwrap();
 }
 
@@ -38,7 +31,10 @@ pub(crate) fn create(storage: &RedbStorage) {
         closed: false,
         fork: None,
     };
-    apply(storage, Op::Create(StreamName::new("s").unwrap(), create));
+    apply(
+        storage,
+        command::Create::new(StreamName::new("s").unwrap(), create).into(),
+    );
 }
 
 pub(super) fn append(storage: &RedbStorage) {
@@ -53,7 +49,10 @@ pub(crate) fn append_bytes(storage: &RedbStorage, bytes: usize) {
         stream_seq: None,
         producer: None,
     };
-    apply(storage, Op::Append(StreamName::new("s").unwrap(), append));
+    apply(
+        storage,
+        command::Append::new(StreamName::new("s").unwrap(), append).into(),
+    );
 }
 
 #[test]
@@ -75,7 +74,7 @@ fn flushes_and_compactions_may_block() {
     drop(file);
     assert!(!storage.may_block());
     // A frozen memtable that is not being written yet blocks nothing.
-    let pending = storage.replica().unwrap().begin_checkpoint(Bytes::new()).unwrap();
+    let pending = storage.replica().unwrap().try_checkpoint(Bytes::new()).unwrap();
     assert!(!storage.may_block());
     pending().unwrap();
     assert!(!storage.may_block());
@@ -110,7 +109,7 @@ fn checkpoint_begins_during_maintenance_and_precedes_its_next_step() {
     let pending = std::thread::scope(|scope| {
         let _step = storage.store.lock_file().unwrap();
         // Batches wait for this call.
-        scope.spawn(move || drop(begun.send(storage.replica().unwrap().begin_checkpoint(Bytes::new()))));
+        scope.spawn(move || drop(begun.send(storage.replica().unwrap().try_checkpoint(Bytes::new()))));
         has_begun.recv_timeout(std::time::Duration::from_secs(60))
     });
     let pending = pending.expect("the checkpoint waits for the file").unwrap();

@@ -16,8 +16,8 @@ use crate::backends::redb::internals::allocator::Allocator;
 use crate::backends::redb::internals::reclaim::{GRACE, MEASURE_INTERVAL};
 use crate::backends::redb::space::set_free_bytes;
 use crate::backends::redb::{RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles};
-use crate::compat::op::Op;
-use crate::compat::storage::Storage as _;
+use crate::contract::{Maintenance as _, Queries as _, Storage};
+use crate::types::command::{self};
 use crate::types::damage::ScrubCursor;
 use crate::types::disk_usage::{DiskPressure, Reclaimed};
 
@@ -118,12 +118,12 @@ impl Fixture {
                 closed: false,
                 fork: None,
             };
-            apply(&self.store, Op::Create(name(number), create));
+            apply(&self.store, command::Create::new(name(number), create).into());
         }
     }
 
     fn delete(&self, numbers: impl Iterator<Item = u8>) {
-        numbers.for_each(|number| apply(&self.store, Op::Delete(name(number))));
+        numbers.for_each(|number| apply(&self.store, command::Delete::new(name(number)).into()));
         self.store.checkpoint().unwrap();
         while self.store.maintain().unwrap() {}
     }
@@ -266,7 +266,7 @@ fn crash_during_reclaim_recovers_last_checkpoint() {
     let (durable, synced) = (verified(&fixture.store), fs::read(&fixture.store.options.path).unwrap());
     // An export flushes, so these changes reach the file without being durable.
     fixture.create(12..13);
-    apply(&fixture.store, Op::Delete(name(7)));
+    apply(&fixture.store, command::Delete::new(name(7)).into());
     let applied = verified(&fixture.store);
     fixture.store.maintain().unwrap();
     for _ in 0..2 {

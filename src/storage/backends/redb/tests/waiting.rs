@@ -13,7 +13,7 @@ use weir_protocol::StreamName;
 
 use super::may_block::{append, create};
 use crate::backends::redb::{RealFiles, RedbOptions, RedbStorage, StoreFiles};
-use crate::compat::storage::Storage as _;
+use crate::contract::{Maintenance as _, Queries as _, Storage};
 use crate::types::moment::Moment;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
