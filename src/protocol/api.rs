@@ -1,4 +1,4 @@
-//! The trait between the front end and the cluster. It is internal to Weir's crates, and may change in any release.
+//! The trait between the front end and the cluster.
 
 use std::ops::Range;
 use std::pin::Pin;

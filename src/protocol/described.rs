@@ -6,7 +6,6 @@ use crate::{Offset, Window};
 
 /// A result with the stream's window and snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Described<T> {
     /// The operation's result.
     pub value: T,

@@ -1,4 +1,4 @@
-//! Why an operation fails, from the rules to the response. This module is internal to Weir's crates.
+//! Why an operation fails, from the rules to the response.
 //!
 //! Each operation has an enum, and all share [`StreamFault`]. The front end maps each variant to an HTTP status, all in one place.
 

@@ -10,7 +10,6 @@ pub const MAX_ID_BYTES: usize = 128;
 
 /// One request of an import. Each part describes the whole import, so that any repetition can continue it.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Part {
     /// Names the source of the bytes. Parts with the same id and start belong to one import.
     pub id: String,
@@ -61,7 +60,6 @@ impl Part {
 
 /// Where an import stands after a part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Imported {
     /// Where the stored parts end. A part that begins anywhere else is ignored.
     pub next_offset: Offset,

@@ -11,7 +11,6 @@ use crate::offset::{Offset, ReadFrom};
 
 /// A parsed stream or prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Input<T> {
     /// The name or prefix, percent-decoded.
     pub value: T,
@@ -23,7 +22,6 @@ pub struct Input<T> {
 
 /// Why a text can match no stream.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum InputError {
     /// See [`NameError`].
     #[error(transparent)]

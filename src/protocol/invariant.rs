@@ -1,4 +1,4 @@
-//! The invariants that replicas check while they run. `src/README.md` says where. This module is internal to Weir's crates.
+//! The invariants that replicas check while they run. `src/README.md` says where.
 //!
 //! A check precedes the change that it guards, and its [`Violation`] is returned as an error. Only a bug can cause one.
 

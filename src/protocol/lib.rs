@@ -40,20 +40,17 @@
 //! - Every parser refuses what it does not fully understand.
 //! - No input can cause a panic.
 
-#[doc(hidden)]
 pub mod api;
 pub mod content_type;
 pub mod cursor;
 pub mod described;
 mod digits;
 pub mod etag;
-#[doc(hidden)]
 pub mod failure;
 pub mod feature;
 pub mod headers;
 pub mod import;
 pub mod input;
-#[doc(hidden)]
 pub mod invariant;
 pub mod json;
 pub mod lengths;
@@ -65,7 +62,6 @@ pub mod operation;
 pub mod payload;
 pub mod precondition;
 pub mod producer;
-#[doc(hidden)]
 pub mod reason;
 pub mod retention;
 pub mod service;
@@ -75,13 +71,11 @@ pub mod stream_seq;
 pub mod streams;
 pub mod time;
 pub mod usage;
-#[doc(hidden)]
 pub mod validity;
 
 pub use content_type::ContentType;
 pub use described::Described;
 pub use etag::{ETag, Incarnation, Reach};
-#[doc(hidden)]
 pub use failure::{
     AppendFailure, CreateFailure, DeleteFailure, HasFault, HeadFailure, ReadFailure, StreamFault, TrimFailure,
 };

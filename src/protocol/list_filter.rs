@@ -8,7 +8,6 @@ use crate::{ListPage, StreamSummary, Timestamp};
 
 /// Selects streams of a list, besides its prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ListFilter {
     /// Every stream.
     All,

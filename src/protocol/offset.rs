@@ -96,7 +96,6 @@ pub enum ReadFrom {
 
 impl ReadFrom {
     /// The offset in a stream that can be read from `earliest` to `tail`.
-    #[doc(hidden)]
     pub fn offset_in(self, earliest: Offset, tail: Offset) -> Result<Offset, ReadFailure> {
         match self {
             Self::Start => Ok(earliest),

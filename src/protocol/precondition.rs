@@ -15,7 +15,7 @@ pub struct Precondition {
 }
 
 impl Precondition {
-    /// For implementations that cannot check preconditions: accepts only the one that always holds.
+    /// For rules that have no preconditions: accepts only the one that always holds.
     ///
     /// # Errors
     /// [`Unmet::Unsupported`] for any other.
@@ -37,7 +37,7 @@ pub enum Unmet {
     /// The stream ends at this other offset.
     #[error("the stream ends at {0}")]
     Tail(Offset),
-    /// The implementation, or the cluster version in force, cannot check preconditions.
+    /// The rules in force cannot check preconditions.
     #[error("preconditions are not supported")]
     Unsupported,
 }
@@ -49,16 +49,6 @@ pub struct Written<T> {
     pub result: T,
     /// `None` where preconditions are [unsupported](Unmet::Unsupported).
     pub incarnation: Option<Incarnation>,
-}
-
-impl<T> Written<T> {
-    /// A result whose incarnation is unknown.
-    pub fn unidentified(result: T) -> Self {
-        Self {
-            result,
-            incarnation: None,
-        }
-    }
 }
 
 /// Why a conditional write failed.

@@ -1,4 +1,4 @@
-//! Why a request cannot be served now, and in what a stream differs. This module is internal to Weir's crates.
+//! Why a request cannot be served now, and in what a stream differs.
 //!
 //! All code branches on these types. Their texts are for clients, and for the codec between nodes, which carries
 //! nothing else. A text that replicas store must never change.

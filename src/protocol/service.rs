@@ -4,7 +4,6 @@ use crate::{Precondition, Retention};
 
 /// Weir's extensions of a write. The default has none. A new extension is a new field, not a new method.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct WriteOptions {
     /// What must hold for the write to take effect.
     pub precondition: Precondition,

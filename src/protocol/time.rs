@@ -71,7 +71,6 @@ impl Timestamp {
 
 /// Formats a duration for people, such as `6d 12h`, and cuts off fractions of a millisecond. Flags and settings accept the
 /// result. The largest unit is the day, because months and years have no fixed length.
-#[doc(hidden)]
 #[must_use]
 pub fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs();

@@ -5,7 +5,6 @@ pub const MAX_SCANNED_STREAMS: u64 = 100_000;
 
 /// The streams at and below a path.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PrefixUsage {
     /// The stored bytes of these streams.
     pub bytes: u64,

@@ -1,5 +1,4 @@
-//! What is wrong with a write, whatever is stored. The front end and the library both check this before the rules see it. This
-//! module is internal to Weir's crates.
+//! What is wrong with a write, whatever is stored. The front end and the library both check this before the rules see it.
 
 use thiserror::Error;
 
@@ -31,7 +30,6 @@ pub enum InvalidWrite {
 
 impl Append {
     /// Fails unless it has a message, or closes its stream. A keep-alive needs neither.
-    #[doc(hidden)]
     pub fn check_content(&self) -> Result<(), InvalidWrite> {
         if self.payload.is_empty() && !self.close {
             Err(InvalidWrite::Empty)
@@ -43,7 +41,6 @@ impl Append {
 
 impl Create {
     /// Checks its lifetime and its origin.
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), InvalidWrite> {
         if matches!(self.lifetime, Lifetime::ExpiresAt(at) if !at.fits_rfc3339()) {
             return Err(InvalidWrite::Lifetime(LifetimeError::ExpiresAt));

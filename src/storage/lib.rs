@@ -44,7 +44,6 @@
 
 pub mod backends;
 pub mod contract;
-#[doc(hidden)]
 pub mod features;
 mod overlay;
 pub mod prelude;
@@ -53,13 +52,12 @@ mod types;
 
 pub use backends::file::{FileOptions, FileStorage};
 pub use backends::memory::MemoryStorage;
-#[doc(hidden)]
 pub use backends::redb::catalog;
 pub use backends::redb::{
     ChildProgress, ChildStore, ExportVerifier, RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles,
 };
-pub use contract::{Export, Import, PendingCheckpoint, ProducerTable, Storage};
-pub use types::command::{Change, Expired, Retain};
+pub use contract::Storage;
+
 pub use types::damage::{Damage, RowRange, ScrubCursor, Scrubbed};
 pub use types::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 pub use types::entry::{Entry, KeyRange};

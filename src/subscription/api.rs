@@ -1,4 +1,4 @@
-//! The trait between the front end and the cluster's subscriptions. It is internal to Weir's crates, and may change in any release.
+//! The trait between the front end and the cluster's subscriptions.
 
 use async_trait::async_trait;
 use serde_json::Value;

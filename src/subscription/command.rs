@@ -33,7 +33,6 @@ pub struct Command {
 
 impl Command {
     /// Whether a full disk must accept an encoded command. Copies nothing, as a command may name megabytes of streams.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_essential(encoded: &[u8]) -> bool {
         #[derive(PartialEq, prost::Message)]
@@ -461,8 +460,7 @@ impl Reply {
         }
     }
 
-    /// As [`Self::into_result`], for Weir's own crates. The stored form has only a text for some reasons.
-    #[doc(hidden)]
+    /// As [`Self::into_result`], and recognises the reasons for which the stored form has only a text.
     pub fn decode_result(self) -> Result<Response, SubscriptionFailure> {
         self.into_result()
             .map_err(|refusal| match (refusal.code, refusal.message.as_str()) {

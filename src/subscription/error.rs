@@ -125,11 +125,9 @@ impl Refusal {
 }
 
 /// Why a create is refused while its predecessor's links are being removed. Replicas store this text.
-#[doc(hidden)]
 pub const STILL_DELETING: &str = "an earlier subscription with this id is still being deleted";
 
 /// Why an operation on a subscription fails. Replicas store only a [`Refusal`].
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SubscriptionFailure {
     /// The request is wrong, or does not fit the subscription's state.

@@ -33,7 +33,6 @@
 //! - A request's acks are applied atomically, and never beyond a known tail. Acks of re-created streams are dropped.
 //! - Pending data always has a wake, or scheduled work that leads to one.
 
-#[doc(hidden)]
 pub mod api;
 mod apply;
 mod command;
@@ -64,14 +63,13 @@ pub use command::{
 pub use config::{Config, Reach};
 pub use duty::{Due, Duties};
 pub use error::{Code, Refusal};
-#[doc(hidden)]
 pub use error::{STILL_DELETING, SubscriptionFailure};
 pub use glob::Glob;
 pub use headers::Headers;
 pub use limits::{
     MAX_ID_BYTES, MAX_LINKS, MAX_RESPONSE_BYTES, MAX_STREAMS, MAX_SUBSCRIPTIONS, MAX_TOLD, MAX_WAKE_STREAMS,
 };
-pub use render::{answered, claimed, described, described_within, event, refused, webhook_body};
+pub use render::{answered, claimed, described, event, refused, webhook_body};
 pub use request::{Lints, parse_claim, parse_streams};
 pub use root::Root;
 pub use rules::Rules;
@@ -80,7 +78,7 @@ pub use service::{Acknowledgement, Claimed, Created, ListOptions, Transport, Web
 pub use signing::SigningKey;
 pub use state::{Answer, Condition, Linked, Owner, Pending, Subscription, Wake};
 pub use target::{Networks, Target, is_public};
-pub use token::{Claims, TokenKey, WakeToken};
+pub use token::{TokenKey, WakeToken};
 pub use watch::{Notification, Notifications, Page, Pattern, StreamPosition, Watcher};
 
 /// Begins the id of the producer with which a subscription appends to its wake stream. Its number follows, in 16

@@ -36,16 +36,10 @@ fn with_trimmed_bytes(mut fields: Value, link: &Linked) -> Value {
     fields
 }
 
-/// The subscription, as it is described to clients. `key_id` names the key that signs its webhooks.
+/// The subscription as clients see it, with at most `max_streams` streams, and with the times that `time_of_day` can convert from
+/// the steady clock. `key_id` names the key that signs its webhooks.
 #[must_use]
-pub fn described(subscription: &Subscription, key_id: &str) -> Value {
-    described_within(subscription, key_id, MAX_TOLD, |_| None)
-}
-
-/// As [`described`], with at most `max_streams` streams, and with the times that `time_of_day` can convert from the steady
-/// clock.
-#[must_use]
-pub fn described_within(
+pub fn described(
     subscription: &Subscription,
     key_id: &str,
     max_streams: usize,

@@ -43,7 +43,6 @@ pub struct Acknowledgement {
 
 /// Options of a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ListOptions {
     /// Only subscriptions that are linked to this stream.
     pub linked_to: Option<StreamName>,
@@ -90,13 +89,11 @@ pub trait Transport: Send + Sync + 'static {
     }
 
     /// Internal: as [`Transport::check`], with the client for which a look-up of the host counts.
-    #[doc(hidden)]
     async fn check_for(&self, _client: &Client, url: &str) -> Result<(), Refusal> {
         self.check(url).await
     }
 
     /// Internal: as [`Transport::post_with_headers`], with the client for which a look-up of the host counts.
-    #[doc(hidden)]
     async fn post_for(&self, _client: &Client, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
         self.post_with_headers(webhook, headers).await
     }

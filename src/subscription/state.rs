@@ -176,7 +176,6 @@ pub struct Linked {
 
 /// What is pending in all links of a subscription, as far as their streams have reported it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Pending {
     /// The streams with data after their cursors.
     pub streams: u64,

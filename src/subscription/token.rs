@@ -13,9 +13,6 @@ use ring::hmac;
 use crate::command::Fence;
 use crate::state::Owner;
 
-/// The content of a token.
-pub type Claims = Fence;
-
 /// A token that also names its client, so that a node can verify it without reading the subscription.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct WakeToken {
@@ -74,20 +71,20 @@ impl TokenKey {
 
     /// A token in the format of cluster versions 3 and 4.
     #[must_use]
-    pub fn sign(&self, claims: &Claims) -> String {
-        let mut body = claims.number.to_be_bytes().to_vec();
-        body.extend(claims.generation.to_be_bytes());
-        body.extend(claims.wake_id.as_bytes());
+    pub fn sign(&self, fence: &Fence) -> String {
+        let mut body = fence.number.to_be_bytes().to_vec();
+        body.extend(fence.generation.to_be_bytes());
+        body.extend(fence.wake_id.as_bytes());
         self.seal(&body)
     }
 
     /// The content of a token; `None` unless this key signed it. The comparison takes constant time.
     #[must_use]
-    pub fn verify(&self, token: &str) -> Option<Claims> {
+    pub fn verify(&self, token: &str) -> Option<Fence> {
         let body = self.unseal(token)?;
         let (number, rest) = body.split_first_chunk()?;
         let (generation, wake_id) = rest.split_first_chunk()?;
-        Some(Claims {
+        Some(Fence {
             number: u64::from_be_bytes(*number),
             generation: u64::from_be_bytes(*generation),
             wake_id: String::from_utf8(wake_id.to_vec()).ok()?,
@@ -101,14 +98,14 @@ mod tests {
 
     #[test]
     fn verify_refuses_foreign_and_altered_tokens() {
-        let claims = Claims {
+        let fence = Fence {
             number: 7,
             generation: 3,
             wake_id: "w_1".to_owned(),
         };
         let key = TokenKey::new(&[1; 32]);
-        let token = key.sign(&claims);
-        assert_eq!(key.verify(&token), Some(claims));
+        let token = key.sign(&fence);
+        assert_eq!(key.verify(&token), Some(fence));
         assert_eq!(TokenKey::new(&[2; 32]).verify(&token), None);
         for at in 0..token.len() {
             let mut other = token.clone().into_bytes();

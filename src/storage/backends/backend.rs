@@ -50,6 +50,7 @@ pub trait Backend: Maintenance + Send + Sync + 'static {
         self.view(|view| Ok(read(view))).map_err(StreamFault::from)?
     }
 
+    /// See [`Storage::subscribe`].
     #[doc(hidden)]
     fn subscribe_to(&self, _name: &StreamName, _now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault> {
         Err(StreamFault::Unsupported(Lack::Notifications))
@@ -61,11 +62,13 @@ pub trait Backend: Maintenance + Send + Sync + 'static {
         0
     }
 
+    /// See [`Queries::replica`].
     #[doc(hidden)]
     fn as_replica(&self) -> Option<&dyn Replication> {
         None
     }
 
+    /// See [`Queries::ownership`].
     #[doc(hidden)]
     fn committed_ownership(&self) -> Arc<Ownership> {
         Arc::default()
@@ -80,6 +83,15 @@ pub fn run(view: &dyn View, version: RulesVersion, batch: Batch) -> Result<(Appl
 impl<B: Backend> Storage for B {
     fn apply(&self, batch: Batch) -> Result<Applied, StorageError> {
         self.commit(batch)
+    }
+
+    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadFailure> {
+        self.serve(Some(name), |view| rules::head(view, name, now))
+    }
+
+    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, StreamFault> {
+        let ownership = self.ownership();
+        self.serve(None, |view| rules::list(view, &ownership, request, now))
     }
 
     fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault> {
@@ -99,15 +111,6 @@ impl<B: Backend> Queries for B {
         self.serve(Some(name), |view| {
             blocks.separate_loss(rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now))
         })?
-    }
-
-    fn describe(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadFailure> {
-        self.serve(Some(name), |view| rules::head(view, name, now))
-    }
-
-    fn list(&self, request: &ListRequest, now: Moment) -> Result<ListPage, StreamFault> {
-        let ownership = self.ownership();
-        self.serve(None, |view| rules::list(view, &ownership, request, now))
     }
 
     fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {

@@ -21,9 +21,7 @@ mod writes;
 pub use self::arguments::{Messages, StreamConfig};
 pub use self::export::{Export, Import, ProducerTable};
 pub use self::maintenance::Maintenance;
-#[doc(hidden)]
 pub use self::queries::Queries;
-pub use self::replication::PendingCheckpoint;
-#[doc(hidden)]
-pub use self::replication::{Caches, RemoteForks, Replication, Space, SplitViewer, Viewer};
+
+pub use self::replication::{Caches, PendingCheckpoint, RemoteForks, Replication, Space, SplitViewer, Viewer};
 pub use self::storage::Storage;

@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use weir_protocol::{
-    Described, HeadFailure, ListPage, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamFault, StreamMetadata,
-    StreamName,
-};
+use weir_protocol::{Described, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamName};
 
 use super::Replication;
 use crate::types::entry::{Entry, KeyRange};
@@ -17,7 +14,7 @@ use crate::types::tier::Blocks;
 use crate::types::usage::{Usage, UsageQuery};
 use crate::types::version::RulesVersion;
 
-/// Internal to Weir. Every backend gets these from its view.
+/// Every backend gets these from its view.
 pub trait Queries {
     /// Reads whole messages, also from these blocks of the cold tier, and renews nothing. If it needs more blocks, it fails with
     /// [`FaultReason::Tiered`](weir_protocol::reason::FaultReason::Tiered), and [`Blocks::take_missing`] names them.
@@ -29,12 +26,6 @@ pub trait Queries {
         now: Moment,
         blocks: &Blocks,
     ) -> Result<Described<ReadResult>, ReadFailure>;
-
-    /// A stream's metadata.
-    fn describe(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadFailure>;
-
-    /// One page of the streams, ordered by name.
-    fn list(&self, request: &ListRequest, now: Moment) -> Result<ListPage, StreamFault>;
 
     /// Adds up one page of the streams below a prefix.
     fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError>;

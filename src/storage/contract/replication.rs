@@ -1,4 +1,4 @@
-//! What a store needs to be one of several replicas. Internal to Weir.
+//! What a store needs to be one of several replicas.
 //!
 //! Unless noted, methods may block, and reads and writes go on meanwhile.
 
@@ -126,33 +126,23 @@ pub trait Caches {
     fn memtable_bytes(&self) -> u64;
 
     /// How much of that belongs to streams which have received hundreds of kilobytes each. Looks at all rows in memory.
-    fn bulk_bytes(&self) -> u64 {
-        0
-    }
+    fn bulk_bytes(&self) -> u64;
 
     /// Whether a memtable has this stream's record, so that a command finds it without the disk.
-    fn is_in_memtable(&self, _name: &str) -> bool {
-        false
-    }
+    fn is_in_memtable(&self, name: &str) -> bool;
 
     /// Brings the pages into the cache that a command for this stream, and by this producer, would read first.
-    fn prefetch(&self, _name: &StreamName, _producer: Option<&str>) -> Result<(), StorageError> {
-        Ok(())
-    }
+    fn prefetch(&self, name: &StreamName, producer: Option<&str>) -> Result<(), StorageError>;
 
     /// About how many streams have changed since the last checkpoint. Each costs the next one a page, and a replay a read.
-    fn changed_streams(&self) -> u64 {
-        0
-    }
+    fn changed_streams(&self) -> u64;
 
     /// Frees the memtable by writing it to the file, without making it durable. Returns `false` if the file is busy or the
     /// disk has no room.
     fn flush(&self) -> Result<bool, StorageError>;
 
     /// As [`Self::flush`], but may keep the changes that would cost the most disk operations for their memory.
-    fn flush_partly(&self) -> Result<bool, StorageError> {
-        self.flush()
-    }
+    fn flush_partly(&self) -> Result<bool, StorageError>;
 
     /// A checkpoint in two steps, so that reads and batches need not wait for the disk. This step freezes what was applied
     /// so far, with this position of the log. The returned closure makes exactly that durable. Without disk space it fails

@@ -1,7 +1,7 @@
 //! The Storage contract.
 
 use tokio::sync::broadcast;
-use weir_protocol::failure::Lack;
+
 use weir_protocol::{
     Append, AppendFailure, Appended, CreateFailure, Created, DeleteFailure, Described, ForkRequest, HeadFailure,
     ListPage, ListRequest, Offset, Payload, ProducerHeaders, ReadFailure, ReadFrom, ReadResult, StreamFault,
@@ -121,9 +121,7 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
     }
 
     /// Returns a stream's metadata.
-    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadFailure> {
-        self.describe(name, now)
-    }
+    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadFailure>;
 
     /// Whether a stream exists.
     fn exists(&self, name: &StreamName, now: Moment) -> Result<bool, StreamFault> {
@@ -137,12 +135,8 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
     /// does not exist. Subscribe before you read, so that you miss nothing. A slow receiver gets
     /// [`RecvError::Lagged`](broadcast::error::RecvError), which also means that there is something to read. It fails on a backend that is not wrapped in
     /// [`Notifying`](crate::backends::Notifying).
-    fn subscribe(&self, _name: &StreamName, _now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault> {
-        Err(StreamFault::Unsupported(Lack::Notifications))
-    }
+    fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault>;
 
     /// One page of the streams, ordered by name.
-    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, StreamFault> {
-        self.list(request, now)
-    }
+    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, StreamFault>;
 }

@@ -74,7 +74,7 @@ fn preferred_error(
     invalid: InvalidWrite,
     at: Moment,
 ) -> AppendFailure {
-    let prior = match storage.describe(name, at) {
+    let prior = match storage.head(name, at) {
         Ok(stream) => prior_failure(&stream, append.content_type.as_ref()),
         Err(HeadFailure::NotFound) => Some(AppendFailure::NotFound),
         Err(HeadFailure::Gone) => Some(AppendFailure::Gone),
@@ -91,7 +91,7 @@ pub(super) fn delete(storage: &(impl Storage + ?Sized), name: &StreamName, at: M
 
 /// Renews a TTL after a read, and returns the new deadline. A store that takes no writes can still be read.
 pub(super) fn renew(storage: &(impl Storage + ?Sized), name: &StreamName, at: Moment) -> Option<Timestamp> {
-    let stream = storage.describe(name, at).ok()?;
+    let stream = storage.head(name, at).ok()?;
     let (Lifetime::Ttl(seconds), Some(before)) = (stream.lifetime, stream.expires_at) else {
         return None;
     };

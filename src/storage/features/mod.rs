@@ -1,4 +1,4 @@
-//! Weir's extensions of the protocol: their state, their commands and their queries. Internal to Weir.
+//! Weir's extensions of the protocol: their state, their commands and their queries.
 //!
 //! | file | contents |
 //! |---|---|

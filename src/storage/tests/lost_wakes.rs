@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use weir_protocol::{Feature, Lifetime};
 use weir_storage::RulesVersion;
 use weir_storage::command::Reply;
-use weir_storage::features::subscriptions::{Queue, REPAIR_ID, get, notes, queued, without_quiet_links};
+use weir_storage::features::subscriptions::{Queue, REPAIR_ID, Selection, load, notes, queued};
 use weir_subscription::{
     Ack, Acknowledge, Action, Claim, Command, Config, Create, Match, Nothing, Notification, Notify, Pattern, Response,
     StreamPosition, StreamPositions, Subscription, Unlink, Watched, Watcher, Watching,
@@ -77,7 +77,7 @@ impl World {
     }
 
     fn subscription(&self) -> Subscription {
-        get(&**self.store.storage(), "s").unwrap().unwrap()
+        load(&**self.store.storage(), "s", &Selection::All).unwrap().unwrap()
     }
 
     fn position(&self, stream: &str) -> StreamPosition {
@@ -153,7 +153,7 @@ impl World {
         let notifications = notes(&**self.store.storage(), 9, 9, |_| true).unwrap();
         self.in_flight.extend(notifications.into_iter().map(InFlight::Notify));
         let upkeep = queued(&**self.store.storage(), Queue::Upkeep, 9, |_| true).unwrap();
-        let known = without_quiet_links(&**self.store.storage(), "s").unwrap().unwrap();
+        let known = load(&**self.store.storage(), "s", &Selection::Active).unwrap().unwrap();
         let watches = known.duties(0).watches;
         if Feature::IndexedLinks.is_in(self.version) && watches.is_empty() && upkeep.contains(&(0, "s".to_owned())) {
             self.run("s", Action::Expire(Nothing {}));

@@ -173,7 +173,9 @@ fn check_link_counts(rules: RulesVersion, links_of_create: usize) {
             rescans: false,
         }),
     );
-    let found = subscriptions::get(storage, "s").unwrap().unwrap();
+    let found = subscriptions::load(storage, "s", &subscriptions::Selection::All)
+        .unwrap()
+        .unwrap();
     assert_eq!(counts(&found), (MAX_TOLD, MAX_TOLD + 1));
     let other = Command {
         key: "t".to_owned(),
@@ -182,8 +184,16 @@ fn check_link_counts(rules: RulesVersion, links_of_create: usize) {
         action: Some(Action::Create(Create::default())),
     };
     store.apply(vec![other.into()]);
-    let page = subscriptions::list(storage, "", None, 9).unwrap();
+    let list = |after| {
+        let filter = subscriptions::Filter {
+            prefix: "",
+            after,
+            linked_to: None,
+        };
+        subscriptions::select_page(storage, filter, 9, subscriptions::Bounds::NONE).map(|page| page.value)
+    };
+    let page = list(None).unwrap();
     assert_eq!((page.subscriptions.len(), page.more), (1, true));
-    let page = subscriptions::list(storage, "", Some("s"), 9).unwrap();
+    let page = list(Some("s")).unwrap();
     assert_eq!((page.subscriptions.len(), page.more), (1, false));
 }

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use prost::Message as _;
 use weir_protocol::{HeadFailure, Lifetime, Payload, Timestamp};
-use weir_storage::features::subscriptions::get;
+use weir_storage::features::subscriptions::{Selection, load};
 use weir_storage::{RulesVersion, command};
 use weir_subscription::{
-    Ack, Acknowledge, Action, Claim, Code, Command, Config, Create, Deliver, Delivery, Fence, Match, Nothing,
+    Ack, Acknowledge, Action, Claim, Code, Command, Config, Create, Deliver, Delivery, Fence, MAX_TOLD, Match, Nothing,
     Notification, Notify, Pattern, Reply, Response, Rewatch, Secrets, StreamPosition, StreamPositions, Subscription,
     Unlink, Watcher, Watching, claimed, described, webhook_body,
 };
@@ -194,7 +194,7 @@ impl History {
             });
         }
         for mut subscription in IDS.into_iter().filter_map(|id| self.subscription(id)) {
-            visible.push(described(&subscription, "").to_string());
+            visible.push(described(&subscription, "", MAX_TOLD, |_| None).to_string());
             match &subscription.wake {
                 Some(wake) if subscription.config.is_webhook() => {
                     visible.push(webhook_body(&subscription, wake, "").to_string());
@@ -271,7 +271,7 @@ impl History {
     }
 
     fn subscription(&self, id: &str) -> Option<Subscription> {
-        get(&**self.store.storage(), id).unwrap()
+        load(&**self.store.storage(), id, &Selection::All).unwrap()
     }
 
     /// Notifications as leaders of version 3 read them: each with the first `limit` watchers, whatever their positions.

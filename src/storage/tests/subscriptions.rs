@@ -5,7 +5,7 @@ use std::sync::Arc;
 use weir_protocol::{Lifetime, Payload};
 use weir_storage::RulesVersion;
 use weir_storage::command::{self, Batch, Reply};
-use weir_storage::features::subscriptions::{Queue, get, notes, notes_from, queued, secrets};
+use weir_storage::features::subscriptions::{Queue, Selection, load, notes, notes_from, queued, secrets};
 use weir_subscription::{
     Action, Code, Command, Config, Create, Nothing, Notify, Pattern, Refusal, Response, Secrets, StreamPosition,
     StreamPositions, Watcher, Watching,
@@ -80,7 +80,7 @@ fn subscriptions_are_refused_before_version_3(store: &mut Store) {
     store.apply(vec![commands::upgrade(RulesVersion::new(2).unwrap())]);
     let refusal = run(store, "a", create(&["x"])).unwrap_err();
     assert_eq!(refusal.code, Code::NotSupported);
-    assert_eq!(get(&**store.storage(), "a"), Ok(None));
+    assert_eq!(load(&**store.storage(), "a", &Selection::All), Ok(None));
 }
 
 fn append_stores_one_notification_for_all_watchers(store: &mut Store) {
@@ -265,18 +265,18 @@ fn subscription_state_survives_reopen(store: &mut Store) {
         is_match: false,
     };
     run(store, "a", Action::Notify(change)).unwrap();
-    let before = get(&**store.storage(), "a").unwrap().unwrap();
+    let before = load(&**store.storage(), "a", &Selection::All).unwrap().unwrap();
     assert_eq!(
         (before.generation, before.wake.as_ref().unwrap().stream.as_str()),
         (1, "y")
     );
     assert_eq!(queued(&**store.storage(), Queue::Upkeep, 9, |_| true).unwrap().len(), 1);
     store.reopen();
-    assert_eq!(get(&**store.storage(), "a"), Ok(Some(before)));
+    assert_eq!(load(&**store.storage(), "a", &Selection::All), Ok(Some(before)));
     assert_eq!(secrets(&**store.storage()), Ok(Some(Secrets::new([1; 32], [2; 32]))));
     run(store, "a", Action::Delete(Nothing {})).unwrap();
     store.reopen();
-    assert_eq!(get(&**store.storage(), "a"), Ok(None));
+    assert_eq!(load(&**store.storage(), "a", &Selection::All), Ok(None));
     assert_eq!(queued(&**store.storage(), Queue::Upkeep, 9, |_| true), Ok(Vec::new()));
 }
 
@@ -308,7 +308,7 @@ fn get_sees_link_while_becoming_quiet(store: &mut Store) {
         }
     });
     while !writer.is_finished() {
-        let links = get(&**store.storage(), "a").unwrap().unwrap().links;
+        let links = load(&**store.storage(), "a", &Selection::All).unwrap().unwrap().links;
         assert_eq!(links.len(), 1);
     }
     writer.join().unwrap();

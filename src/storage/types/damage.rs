@@ -14,7 +14,6 @@ const STREAMS_PER_STEP: usize = 256;
 
 /// Stored bytes that differ from what was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Damage {
     /// What is damaged, for operators.
     pub cause: String,
@@ -101,7 +100,6 @@ pub(crate) struct PageCursor {
 
 /// The result of one step of a scrub.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Scrubbed {
     /// How much was read.
     pub bytes: u64,

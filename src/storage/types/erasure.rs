@@ -13,7 +13,6 @@ const PAGE_STREAMS: usize = 1024;
 
 /// The totals of all data that a store has ever dropped. The value changes with every removal, and when the store is opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Dropped {
     /// The streams that were removed.
     pub streams: u64,

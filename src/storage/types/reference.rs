@@ -48,7 +48,6 @@ impl Reference {
 
 /// What a fork needs of its source in another group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Inheritance {
     /// The reference that keeps the source.
     pub reference: Reference,
@@ -72,7 +71,6 @@ impl Inheritance {
 
 /// A page of the forks whose sources are in other groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct InheritancePage {
     /// In the order of the forks' names.
     pub forks: Vec<Inheritance>,
@@ -208,7 +206,6 @@ pub struct Inherited {
 
 /// One of a stream's forks.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum ForkKey {
     /// A fork in the same store.
     Local(StreamName),

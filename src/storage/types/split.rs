@@ -16,7 +16,6 @@ pub const SOURCE_MOVED: StreamFault = FaultReason::SourceMoved.fault();
 
 /// Which slots a store serves. It is empty in a group that was never part of a split.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-#[non_exhaustive]
 pub struct Ownership {
     /// The slots that the store refuses. Before its first split this may be empty, as requests for a slot only reach the slot's
     /// current owner or an earlier one.
@@ -38,7 +37,6 @@ pub struct Ownership {
 
 /// The argument of [`Step::Prepare`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-#[non_exhaustive]
 pub struct Plan {
     #[prost(uint64, tag = "1")]
     pub(crate) parent: u64,
@@ -65,7 +63,6 @@ impl Plan {
 
 /// The result of [`crate::contract::Replication::size_of`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Size {
     /// The payload in rows.
     pub payload_bytes: u64,
@@ -75,7 +72,6 @@ pub struct Size {
 
 /// The phases of a split in its parent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
-#[non_exhaustive]
 pub enum Phase {
     /// Forks that the split separates from their sources become references.
     Converting = 0,
@@ -93,7 +89,6 @@ pub enum Phase {
 
 /// A split in progress.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-#[non_exhaustive]
 pub struct Split {
     /// The new group.
     #[prost(uint64, tag = "1")]
@@ -128,7 +123,6 @@ pub struct Split {
 
 /// What the parent must know of a finished child.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-#[non_exhaustive]
 pub struct Built {
     /// What its streams count against each quota, by prefix.
     #[prost(btree_map = "string, message", tag = "1")]
@@ -137,7 +131,6 @@ pub struct Built {
 
 /// A step of a split, which only the redb backend can make. A step that does not fit the phase changes nothing.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-#[non_exhaustive]
 pub struct Command {
     /// Identifies the split. Later ones have higher ids.
     #[prost(uint64, tag = "1")]
@@ -157,7 +150,6 @@ impl Command {
 
 /// A step of a split.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
-#[non_exhaustive]
 pub enum Step {
     /// Begins it, unless the repair of subscriptions is still queued.
     #[prost(message, tag = "2")]
@@ -225,13 +217,11 @@ impl Ownership {
     }
 
     /// Fails unless the store serves this stream.
-    #[doc(hidden)]
     pub fn check(&self, name: &str) -> Result<(), StreamFault> {
         if self.owns(name) { Ok(()) } else { Err(WRONG_GROUP) }
     }
 
     /// Fails unless the store has all slots that this version of the routing table gives its group.
-    #[doc(hidden)]
     pub fn check_all(&self, table_version: u64) -> Result<(), StreamFault> {
         let has_all = self.phase() != Some(Phase::Fenced) && table_version >= self.table_version;
         if has_all { Ok(()) } else { Err(WRONG_GROUP) }

@@ -1,7 +1,7 @@
 //! Wakes under the rules of cluster version 5: re-created streams, backoff, shrinking and updates.
 
 use weir_subscription::{
-    Action, Code, Config, Create, Deliver, Delivery, Nothing, Owner, Update, described, webhook_body,
+    Action, Code, Config, Create, Deliver, Delivery, MAX_TOLD, Nothing, Owner, Update, described, webhook_body,
 };
 
 use crate::support::{World, pull, webhook};
@@ -140,7 +140,7 @@ fn wake_shrinks_until_receiver_accepts() {
     assert!(pause(&world) > 0);
     respond(&mut world, 200);
     assert_eq!((cursors(&world), named(&world).as_str()), (vec![0, 0, 5, 0, 0], "ad"));
-    assert_eq!(described(world.state(), "")["wake_limit"], 2);
+    assert_eq!(described(world.state(), "", MAX_TOLD, |_| None)["wake_limit"], 2);
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn update_keeps_cursors_and_secrets() {
     );
     assert_eq!(world.acknowledge(&old, &[], true).unwrap_err().code, Code::Fenced);
     let before = world.state().clone();
-    let shown = format!("{} {before:?}", described(&before, ""));
+    let shown = format!("{} {before:?}", described(&before, "", MAX_TOLD, |_| None));
     assert!(shown.contains("x-key") && !shown.contains("hush"), "{shown}");
 
     update(&mut world, r#"{"webhook":{"url":"https://other.example/"}}"#).unwrap_err();

@@ -45,7 +45,7 @@ fn link_keeps_client_spelling() {
     named.seen = vec![StreamPosition::default(); named.streams.len()];
     world.run(Action::Link(named)).unwrap();
     let paths = |world: &World| -> Vec<String> {
-        let described = described(world.state(), "key");
+        let described = described(world.state(), "key", MAX_TOLD, |_| None);
         let streams = described["streams"].as_array().unwrap().iter();
         streams
             .map(|stream| stream["path"].as_str().unwrap().to_owned())
@@ -185,9 +185,9 @@ fn failed_webhook_is_retried_with_backoff() {
     for (pause, expected) in pauses.iter().zip(expected) {
         assert!(pause.abs_diff(expected) <= expected / 5 + 1, "{pauses:?}");
     }
-    assert_eq!(weir_subscription::described(world.state(), "")["status"], "failed");
+    assert_eq!(described(world.state(), "", MAX_TOLD, |_| None)["status"], "failed");
     deliver(&mut world, fence, Delivery::Accepted).unwrap();
-    assert_eq!(weir_subscription::described(world.state(), "")["status"], "active");
+    assert_eq!(described(world.state(), "", MAX_TOLD, |_| None)["status"], "active");
     assert_eq!(world.state().due().upkeep, Some(world.now + 1000));
 }
 
@@ -481,7 +481,7 @@ fn streams_over_link_limit_are_linked_later() {
     let named = |name: &str| Action::Link([(name.to_owned(), StreamPosition::default())].into_iter().collect());
     world.run(named("a")).unwrap();
     assert_eq!(world.run(named("b")).unwrap_err().code, Code::TooMany);
-    let is_left_out = |world: &World| described(world.state(), "")["streams_left_out"] == true;
+    let is_left_out = |world: &World| described(world.state(), "", MAX_TOLD, |_| None)["streams_left_out"] == true;
     assert!(!is_left_out(&world));
     world.append("stream/1", 5);
     world.append("stream/2", 5);
@@ -543,7 +543,7 @@ fn wake_defers_streams_over_limit_to_next_wake() {
         assert_eq!(streams.len(), MAX_TOLD);
         assert!(streams.iter().all(|stream| stream["has_pending"] == true));
     }
-    let described = described(world.state(), "");
+    let described = described(world.state(), "", MAX_TOLD, |_| None);
     let shown = described["streams"].as_array().unwrap().len();
     assert_eq!((shown, &described["more_streams"]), (MAX_TOLD, &json!(2)));
     let fence = world.fence();
@@ -594,7 +594,7 @@ fn last_response_is_recorded_after_wake_ended() {
     };
     let fence = world.fence();
     answer(&mut world, fence.clone(), 503, "the receiver answered 503").unwrap();
-    let shown = |world: &World| weir_subscription::described(world.state(), "")["last_answer"].clone();
+    let shown = |world: &World| described(world.state(), "", MAX_TOLD, |_| None)["last_answer"].clone();
     let failed = json!({"status": 503, "at": "1970-01-01T00:00:01.000Z", "failure": "the receiver answered 503"});
     assert_eq!(shown(&world), failed);
     world.acknowledge(&fence, &[("a", 10)], true).unwrap();

@@ -20,7 +20,6 @@ use crate::types::view::{Mutations, View};
 
 /// The result of [`ChildStore::advance`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ChildProgress {
     /// A round is under way.
     Copying,
@@ -97,7 +96,6 @@ impl ChildStore {
 
     /// Does a bounded step of building the child of the parent's split. If `parent` is another store than before, as after a
     /// snapshot, its changes are unknown, and the child begins anew.
-    #[doc(hidden)]
     pub fn advance(&mut self, parent: &dyn Replication) -> Result<ChildProgress, StorageError> {
         if self.is_tracking && !parent.track_changes(&self.tracker)? {
             self.begin_anew()?;

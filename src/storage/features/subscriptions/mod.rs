@@ -33,8 +33,8 @@ pub(crate) mod watch;
 pub(crate) use apply::apply;
 pub use key::Queue;
 pub use read::{
-    Links, Place, QueueEntry, Registrations, conditions, get, has_work, linked, list, list_linked, load, notes,
-    notes_for, notes_from, queued, registrations, secrets, watches, without_quiet_links,
+    QueueEntry, Registrations, conditions, has_work, linked, load, notes, notes_for, notes_from, queued, registrations,
+    secrets, watches,
 };
 pub use repair::REPAIR_ID;
 pub(crate) use repair::{is_repairing, upgrade};

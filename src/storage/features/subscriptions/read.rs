@@ -1,23 +1,21 @@
 //! Reads subscription records, for requests and for the leader's background work.
 
 use weir_subscription::{
-    Condition, Notification, Notifications, Page, Pattern, Secrets, StreamPosition, Subscription, Watcher,
+    Condition, Notification, Notifications, Pattern, Secrets, StreamPosition, Subscription, Watcher,
 };
 
 use super::index::Summary;
 use super::key::{EntryKey, Kind, Queue};
-use super::select::{Bounds, Filter, Selection, select, select_page};
+use super::select::{Bounds, Selection, select};
 use super::stored::{add_links, assemble};
 use crate::contract::Storage;
 use crate::types::entry::{self, Entry, KeyRange};
 use crate::types::error::StorageError;
 use crate::types::limits::{NOTIFICATIONS_PER_CLAIM, WATCHERS_PER_READ};
 
-const UNBOUNDED: Bounds = Bounds::new(false, u64::MAX);
-
-/// Which links of a subscription to read.
+/// Which links to read of a subscription that is not indexed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Links {
+pub(super) enum Links {
     /// None.
     None,
     /// Links that are not quiet: see [`weir_subscription::Linked::is_quiet`].
@@ -40,15 +38,9 @@ fn next_page_key(page: &[Entry], limit: usize) -> Option<String> {
     page.last().map(|(key, _)| entry::successor(key))
 }
 
-/// Reads a subscription. From version 7 on, [`Links::Active`] stands for [`Selection::Active`].
-pub fn load(storage: &dyn Storage, id: &str, links: &Links) -> Result<Option<Subscription>, StorageError> {
-    let selection = match links {
-        Links::None => Selection::Head,
-        Links::Active => Selection::Active,
-        Links::Named(streams) => Selection::Named(streams.clone()),
-        Links::All => Selection::All,
-    };
-    Ok(select(storage, id, &selection, UNBOUNDED)?.value)
+/// As [`select`], without a bound on memory.
+pub fn load(storage: &dyn Storage, id: &str, selection: &Selection) -> Result<Option<Subscription>, StorageError> {
+    Ok(select(storage, id, selection, Bounds::NONE)?.value)
 }
 
 /// Reads a subscription as versions up to 6 store it, with at most `max_links` once quiet ones are added. `None` also if it is
@@ -98,16 +90,6 @@ fn load_named(storage: &dyn Storage, id: &str, streams: &[String]) -> Result<Opt
     Ok(Some(subscription))
 }
 
-/// [`load`] with [`Links::All`].
-pub fn get(storage: &dyn Storage, id: &str) -> Result<Option<Subscription>, StorageError> {
-    load(storage, id, &Links::All)
-}
-
-/// [`load`] with [`Links::Active`].
-pub fn without_quiet_links(storage: &dyn Storage, id: &str) -> Result<Option<Subscription>, StorageError> {
-    load(storage, id, &Links::Active)
-}
-
 /// The names of all streams that a subscription is linked to.
 pub fn linked(storage: &dyn Storage, id: &str) -> Result<Vec<String>, StorageError> {
     let mut names = Vec::new();
@@ -119,27 +101,6 @@ pub fn linked(storage: &dyn Storage, id: &str) -> Result<Vec<String>, StorageErr
         }
     }
     Ok(names)
-}
-
-/// Up to `limit` subscriptions after the id `after` that begin with `prefix`; fewer if they have very many links.
-pub fn list(storage: &dyn Storage, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, StorageError> {
-    list_linked(storage, prefix, after, limit, None)
-}
-
-/// Like [`list`]; with `stream`, only subscriptions linked to it. That costs one lookup per subscription.
-pub fn list_linked(
-    storage: &dyn Storage,
-    prefix: &str,
-    after: Option<&str>,
-    limit: usize,
-    stream: Option<&str>,
-) -> Result<Page, StorageError> {
-    let filter = Filter {
-        prefix,
-        after,
-        linked_to: stream,
-    };
-    Ok(select_page(storage, filter, limit, UNBOUNDED)?.value)
 }
 
 /// Scans up to `limit` entries from the key `from`, which is empty at first. Returns the conditions of the
@@ -167,9 +128,6 @@ pub fn secrets(storage: &dyn Storage) -> Result<Option<Secrets>, StorageError> {
 
 /// When a subscription is due, in milliseconds of the steady clock, and its id.
 pub type QueueEntry = (u64, String);
-
-/// The former name of [`QueueEntry`].
-pub type Place = QueueEntry;
 
 /// The first `limit` entries of a queue that are `wanted`.
 pub fn queued(
@@ -246,7 +204,6 @@ pub fn watches(storage: &dyn Storage) -> Result<usize, StorageError> {
 
 /// A page of what subscriptions have registered in a group.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Registrations {
     /// Patterns.
     pub patterns: Vec<Pattern>,

@@ -16,7 +16,6 @@ pub const WAKE_BYTES: u64 = 20 << 20;
 
 /// Which links of a subscription to read. Below version 7, all but the first also have all links that are not quiet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Selection {
     /// None.
     Head,
@@ -34,7 +33,6 @@ pub enum Selection {
 
 /// The bounds of a read.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Bounds {
     /// Whether the store's rules index links. Otherwise a read is not bounded.
     pub is_indexed: bool,
@@ -43,6 +41,9 @@ pub struct Bounds {
 }
 
 impl Bounds {
+    /// No bounds, by any rules.
+    pub const NONE: Self = Self::new(false, u64::MAX);
+
     /// Bounds from their parts.
     #[must_use]
     pub const fn new(is_indexed: bool, max_bytes: u64) -> Self {
@@ -52,7 +53,6 @@ impl Bounds {
 
 /// The result of a read.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Selected<T> {
     /// What was read.
     pub value: T,
@@ -216,7 +216,6 @@ fn add_after(storage: &dyn Storage, excerpt: &mut Excerpt, after: &str) -> Resul
 
 /// Which subscriptions to list.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct Filter<'a> {
     /// Their ids begin with this.
     pub prefix: &'a str,

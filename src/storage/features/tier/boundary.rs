@@ -11,7 +11,6 @@ use crate::types::view::Lookup;
 
 /// Asks for the first message boundary in a range of a stream from which no byte of the range is tiered.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-#[non_exhaustive]
 pub struct BoundaryQuery {
     /// The stream's name.
     #[prost(string, tag = "1")]
@@ -39,7 +38,6 @@ impl BoundaryQuery {
 
 /// The result of a [`BoundaryQuery`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-#[non_exhaustive]
 pub struct LocalBoundary {
     /// The first such boundary in this store. `None` also if the store is behind, or has another stream of that name.
     #[prost(uint64, optional, tag = "1")]

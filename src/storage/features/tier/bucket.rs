@@ -25,7 +25,6 @@ fn is_same_uploader(one: u64, other: u64) -> bool {
 
 /// The state that a group records about its bucket.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-#[non_exhaustive]
 pub struct BucketState {
     /// The URL of the bucket with the group's objects. Empty if the group has none, or if its objects from version 5 have not
     /// been located yet.

@@ -24,7 +24,6 @@ const PAGE_ENTRIES: usize = 1024;
 
 /// An extent, and the parts of it that are not freed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Cut {
     /// Its stream.
     pub name: StreamName,
@@ -59,7 +58,6 @@ pub fn origins(storage: &dyn Storage, extents: &[Extent]) -> Result<Vec<Extent>,
 
 /// A page of [`crate::features::tier::scan_cuts`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CutPage {
     /// In the order of the streams' names.
     pub cuts: Vec<Cut>,

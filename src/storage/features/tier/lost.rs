@@ -23,7 +23,6 @@ const MAX_LISTED_FORKS: usize = 8;
 
 /// A stream whose own tiered payload is partly lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LostStream {
     /// Its name.
     pub name: StreamName,
@@ -38,7 +37,6 @@ pub struct LostStream {
 
 /// A page of [`crate::features::tier::scan_lost`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LostPage {
     /// In the order of their names.
     pub streams: Vec<LostStream>,

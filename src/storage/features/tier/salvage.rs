@@ -40,7 +40,6 @@ impl Salvage {
     }
 
     /// A search for parts of blocks, whose checksums are unknown. The caller vouches that the rows are of the same streams.
-    #[doc(hidden)]
     pub fn of_parts(wanted: impl IntoIterator<Item = Extent>) -> Self {
         Self {
             trusts_rows: true,
@@ -52,7 +51,6 @@ impl Salvage {
     ///
     /// # Errors
     /// If the store cannot be read.
-    #[doc(hidden)]
     pub fn for_store(storage: &dyn Storage, wanted: &[Extent]) -> Result<Self, StorageError> {
         Ok(Self {
             gaps: wanted.iter().copied().filter(Extent::is_gap).collect(),

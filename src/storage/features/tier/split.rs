@@ -24,7 +24,6 @@ const PAGE_STREAMS: usize = 4096;
 
 /// A page of [`crate::features::tier::scan_leaving`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LeavingPage {
     /// The objects that have an extent of a leaving stream.
     pub objects: BTreeSet<ObjectId>,

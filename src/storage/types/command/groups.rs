@@ -1,4 +1,4 @@
-//! The operations that only a cluster needs. They are internal to Weir's crates. Only the redb backend persists references.
+//! The operations that only a cluster needs. Only the redb backend persists references.
 
 use weir_protocol::{ContentType, ForkRequest, Lifetime, StreamName, Timestamp};
 

@@ -1,4 +1,4 @@
-//! Refusals, and the replies to conditional writes. They are internal to Weir's crates.
+//! Refusals, and the replies to conditional writes.
 
 use weir_protocol::failure::Lack;
 use weir_protocol::{Incarnation, StreamFault, Unmet, WriteError, WriteResult, Written};

@@ -77,7 +77,6 @@ pub struct Recall {
 
 /// Records what a bucket has. Its parts are applied in this order.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-#[non_exhaustive]
 pub struct Update {
     /// The bucket that the sender uses. If the group's objects are in another one, the parts after `relocate` are ignored.
     #[prost(string, tag = "1")]

@@ -35,7 +35,6 @@ const REMOVED: u8 = 0x80;
 
 /// The content of a record, as far as backups need it.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Content {
     /// The slots that the store owns.
     Ownership(Ownership),
