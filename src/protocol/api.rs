@@ -7,12 +7,12 @@ use async_trait::async_trait;
 use weir_budget::{Client, Held};
 
 use crate::import::{Imported, Part};
-use crate::service::WriteOptions;
+
 use crate::usage::PrefixUsage;
 use crate::{
     Append, AppendFailure, Appended, Consistency, Create, CreateFailure, Created, DeleteFailure, Described,
     HeadFailure, Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom,
-    ReadResult, StreamFault, StreamMetadata, StreamName, TailWatch, TrimFailure, WriteResult,
+    ReadResult, StreamFault, StreamMetadata, StreamName, TailWatch, TrimFailure, WriteOptions, WriteResult,
 };
 
 /// The result of a read. It holds memory if its first message is larger than the read's limit.

@@ -13,7 +13,7 @@ pub struct Described<T> {
     pub window: Window,
     /// Where the last append that was marked as a snapshot begins, unless it is trimmed.
     pub snapshot: Option<Offset>,
-    /// See [`crate::service::WriteOptions::writer_timeout`].
+    /// See [`crate::WriteOptions::writer_timeout`].
     pub writer_timeout: Option<u64>,
     /// Whether the writer timeout has closed the stream.
     pub is_abandoned: bool,

@@ -2,14 +2,14 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `api` | the internal trait `StreamApi`, between the front end and the cluster |
+//! | `api` | the trait `StreamApi`, between the front end and the cluster |
 //! | `operation`, `failure` | its requests, results and errors |
 //! | `reason` | the reasons of those errors, and their texts |
 //! | `validity` | what is wrong with a write, whatever is stored |
-//! | `service`, `streams` | the options of a write; watches on tails |
+//! | `write` | the options of a write, and its preconditions |
+//! | `watch` | watches on tails |
 //! | `feature` | the cluster version that each feature needs |
 //! | `invariant` | what replicas check while they run |
-//! | `precondition` | conditional writes |
 //! | `import` | writes that arrive in parts, and become visible all at once |
 //! | `retention` | the readable part of a trimmed stream, and its limits |
 //! | `described` | a result with the stream's window and snapshot |
@@ -43,9 +43,9 @@
 pub mod api;
 pub mod content_type;
 pub mod cursor;
-pub mod described;
+mod described;
 mod digits;
-pub mod etag;
+mod etag;
 pub mod failure;
 pub mod feature;
 pub mod headers;
@@ -53,25 +53,24 @@ pub mod import;
 pub mod input;
 pub mod invariant;
 pub mod json;
-pub mod lengths;
+mod lengths;
 pub mod lifetime;
 pub mod list_filter;
 pub mod name;
-pub mod offset;
-pub mod operation;
-pub mod payload;
-pub mod precondition;
+mod offset;
+mod operation;
+mod payload;
 pub mod producer;
 pub mod reason;
-pub mod retention;
-pub mod service;
+mod retention;
 pub mod slot;
 pub mod sse;
 pub mod stream_seq;
-pub mod streams;
 pub mod time;
 pub mod usage;
 pub mod validity;
+mod watch;
+mod write;
 
 pub use content_type::ContentType;
 pub use described::Described;
@@ -84,15 +83,15 @@ pub use lengths::Lengths;
 pub use lifetime::Lifetime;
 pub use list_filter::ListFilter;
 pub use name::StreamName;
-pub use offset::{Offset, ReadFrom};
+pub use offset::{Offset, OffsetError, ReadFrom};
 pub use operation::{
     Append, Appended, Consistency, Create, CreateStreamResult, Created, ForkRequest, ListPage, ListRequest, Read,
     ReadResult, Run, StreamMetadata, StreamSummary,
 };
 pub use payload::Payload;
-pub use precondition::{Precondition, Unmet, WriteError, WriteResult, Written};
 pub use producer::{ProducerAck, ProducerHeaders};
 pub use retention::{Retention, Window};
 pub use stream_seq::StreamSeq;
-pub use streams::{TailEvent, TailWatch};
 pub use time::{Clock, Timestamp};
+pub use watch::{TailEvent, TailWatch};
+pub use write::{Precondition, Unmet, WriteError, WriteOptions, WriteResult, Written};

@@ -21,7 +21,7 @@
 //! | `target` | which URLs may be called |
 //! | `root` | paths with a `__ds` of their own |
 //! | `render` | the JSON that clients and receivers get |
-//! | `api` | the internal trait `SubscriptionApi`, between the front end and the cluster |
+//! | `api` | the trait `SubscriptionApi`, between the front end and the cluster |
 //! | `service` | the arguments and results of operations; the trait `Transport` |
 //! | `error` | refusals, with the protocol's codes |
 //! | `wording` | the messages that clients get for stored refusals |

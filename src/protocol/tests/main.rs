@@ -1,5 +1,5 @@
 //! Property tests of the protocol's rules, with examples for the tables of the specification: one module per source
-//! file. `streams` is a trait without logic and has none.
+//! file. `watch` is a trait without logic and has none.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 

@@ -1,11 +1,37 @@
-//! Conditional writes: `Stream-Incarnation` and `Stream-Expected-Offset`.
+//! The options of a write, and what it returns if one of them is a precondition.
 
 use thiserror::Error;
 
 use crate::etag::Incarnation;
 use crate::offset::Offset;
+use crate::retention::Retention;
 
-/// What must hold for a write to take effect. It is checked atomically with the write. The default always holds.
+/// Weir's extensions of a write. The default has none. A new extension is a new field, not a new method.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct WriteOptions {
+    /// What must hold for the write to take effect.
+    pub precondition: Precondition,
+    /// The limits of a new stream. Only a create has any.
+    pub retention: Retention,
+    /// Whether the beginning of an append becomes the stream's snapshot.
+    pub is_snapshot: bool,
+    /// A new stream closes itself after this many seconds without an append. Only a create has one.
+    pub writer_timeout: Option<u64>,
+    /// Extends [`Self::writer_timeout`] to this many seconds until the first append or keep-alive. Alone, it has no effect.
+    pub start_timeout: Option<u64>,
+}
+
+impl From<Precondition> for WriteOptions {
+    fn from(precondition: Precondition) -> Self {
+        Self {
+            precondition,
+            ..Self::default()
+        }
+    }
+}
+
+/// What must hold for a write to take effect: `Stream-Incarnation` and `Stream-Expected-Offset`. It is checked atomically with the
+/// write. The default always holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Precondition {
     /// The stream must be this incarnation. A create can then only confirm the existing stream.
