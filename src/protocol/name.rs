@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use thiserror::Error;
 
 /// The longest name, in bytes of UTF-8 after percent-decoding.
@@ -99,38 +100,7 @@ impl StreamName {
     /// The name percent-encoded for a URL path; slashes stay.
     #[must_use]
     pub fn to_url_path(&self) -> String {
-        let mut out = String::with_capacity(self.0.len());
-        for &byte in self.0.as_bytes() {
-            match byte {
-                b'A'..=b'Z'
-                | b'a'..=b'z'
-                | b'0'..=b'9'
-                | b'-'
-                | b'.'
-                | b'_'
-                | b'~'
-                | b'/'
-                | b'!'
-                | b'$'
-                | b'&'
-                | b'\''
-                | b'('
-                | b')'
-                | b'*'
-                | b'+'
-                | b','
-                | b';'
-                | b'='
-                | b':'
-                | b'@' => out.push(char::from(byte)),
-                _ => {
-                    out.push('%');
-                    out.push(char::from(HEX[usize::from(byte >> 4)]));
-                    out.push(char::from(HEX[usize::from(byte & 15)]));
-                }
-            }
-        }
-        out
+        utf8_percent_encode(&self.0, ESCAPED_IN_PATH).to_string()
     }
 }
 
@@ -156,30 +126,36 @@ fn check_segments(name: &str) -> Result<(), NameError> {
     })
 }
 
-const HEX: &[u8; 16] = b"0123456789ABCDEF";
+/// All but the characters of a path in RFC 3986.
+const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b'/')
+    .remove(b'!')
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'\'')
+    .remove(b'(')
+    .remove(b')')
+    .remove(b'*')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b';')
+    .remove(b'=')
+    .remove(b':')
+    .remove(b'@');
 
 fn percent_decode(raw: &str) -> Result<String, NameError> {
-    let mut out = Vec::with_capacity(raw.len());
-    let mut bytes = raw.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte == b'%' {
-            let high = bytes.next().and_then(hex_value);
-            let low = bytes.next().and_then(hex_value);
-            match (high, low) {
-                (Some(high), Some(low)) => out.push(high << 4 | low),
-                _ => return Err(NameError::Encoding),
-            }
-        } else {
-            out.push(byte);
-        }
+    // The library would keep a malformed escape as it is.
+    let is_escape =
+        |rest: &str| matches!(rest.as_bytes(), [high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit());
+    if !raw.split('%').skip(1).all(is_escape) {
+        return Err(NameError::Encoding);
     }
-    String::from_utf8(out).map_err(|_| NameError::Encoding)
-}
-
-fn hex_value(digit: u8) -> Option<u8> {
-    char::from(digit)
-        .to_digit(16)
-        .and_then(|value| u8::try_from(value).ok())
+    let decoded = percent_decode_str(raw).decode_utf8();
+    decoded.map(String::from).map_err(|_| NameError::Encoding)
 }
 
 impl Borrow<str> for StreamName {

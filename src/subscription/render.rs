@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 use weir_protocol::{Offset, StreamName, Timestamp};
 
@@ -227,7 +228,7 @@ fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<
 pub fn webhook_body(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
     let root = crate::Root::of_id(&subscription.id);
     let subscription = &*subscription.relative();
-    let id = percent_encode(&subscription.id);
+    let id = utf8_percent_encode(&subscription.id, ESCAPED_IN_SEGMENT);
     let mut body = json!({
         "subscription_id": subscription.id,
         "wake_id": wake.id,
@@ -293,15 +294,14 @@ pub fn refused(refusal: &Refusal) -> Value {
     json!({ "error": error })
 }
 
-/// A path segment, percent-encoded as JavaScript's `encodeURIComponent` does.
-fn percent_encode(segment: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.!~*'()".contains(&byte);
-    let encode = |byte: u8| {
-        if plain(byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
-    segment.bytes().map(encode).collect()
-}
+/// What JavaScript's `encodeURIComponent` escapes.
+const ESCAPED_IN_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'!')
+    .remove(b'~')
+    .remove(b'*')
+    .remove(b'\'')
+    .remove(b'(')
+    .remove(b')');

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWri
 use std::time::Duration;
 
 use ::redb::{Database, ReadTransaction, ReadableDatabase as _, WriteTransaction};
+use backon::{BlockingRetryable as _, ConstantBuilder};
 
 use super::commit::{self, End};
 use super::compaction_candidates::CompactionCandidates;
@@ -386,12 +387,14 @@ impl Store {
 
     /// Blocks until no write waits for space.
     pub(super) fn wait_for_deferred(&self) -> Result<(), StorageError> {
-        loop {
-            match self.write_deferred() {
-                Err(StorageError::Full) => std::thread::sleep(SPACE_RETRY_INTERVAL),
-                result => return result,
-            }
-        }
+        let pauses = ConstantBuilder::new()
+            .with_delay(SPACE_RETRY_INTERVAL)
+            .without_max_times();
+        (|| self.write_deferred())
+            .retry(pauses)
+            .sleep(std::thread::sleep)
+            .when(|error| *error == StorageError::Full)
+            .call()
     }
 
     /// Payload that may not have reached the disk.
