@@ -16,7 +16,7 @@
 //! ```
 //!
 //! [`Location`](backends::Location) chooses the backend, and [`Storage`] has all operations with their guarantees.
-//! `tests/example.rs` goes on to forks, producers and subscribers. The other items are for Weir's cluster, or for further backends.
+//! The manual's `library.md` goes on to producers, subscribers and backends. The other items are for Weir's cluster, or for further backends.
 //!
 //! # Structure
 //!

@@ -97,6 +97,26 @@ fn front_page_has_the_first_program() {
 }
 
 #[test]
+fn manual_quotes_the_tested_programs() {
+    let squeezed = |code: &str| Vec::from_iter(code.split_whitespace()).join(" ");
+    let programs = [
+        include_str!("library.rs"),
+        include_str!("example.rs"),
+        include_str!("example_backend.rs"),
+    ]
+    .map(squeezed);
+    let blocks = Vec::from_iter(include_str!("../../docs/library.md").split("```rust").skip(1));
+    assert!(!blocks.is_empty());
+    for block in blocks {
+        let (code, _) = block.split_once("```").unwrap();
+        assert!(
+            programs.iter().any(|program| program.contains(&squeezed(code))),
+            "{code}"
+        );
+    }
+}
+
+#[test]
 fn limits_refuse_a_write_whole_and_return_what_a_delete_frees() {
     with_each(Limits::new(10, 6), |storage| {
         create(storage, "a", TEXT, Lifetime::Forever);
