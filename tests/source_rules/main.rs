@@ -2,13 +2,13 @@
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `compat` | The product uses no adapter for released items, and names redb only where it opens a store |
+//! | `backends` | The cluster names redb only where it opens a store |
 //! | `features` | A plain build has no features of the tests |
 //! | `generated` | The committed Rust code of the protobuf files is up to date |
 //! | `layers` | A module imports only from lower layers |
 //! | `style` | The product's statements are plain |
 
-mod compat;
+mod backends;
 mod features;
 mod generated;
 mod layers;
