@@ -232,7 +232,7 @@ mod tests {
     use weir_subscription::{Action, Code, Command, Create, MAX_SUBSCRIPTIONS, Nothing};
 
     use super::*;
-    use crate::contract::{Maintenance as _, Queries as _, Storage as _};
+    use crate::contract::{Queries as _, Storage as _};
     use crate::features::subscriptions::key::EntryKey;
     use crate::types::command::{self};
     use crate::types::entry::encode;

@@ -3,7 +3,7 @@
 use weir_protocol::reason::{FaultReason, Mismatch};
 
 use weir_protocol::{
-    ContentType, Create, CreateFailure, CreateStreamResult, Created, Feature, Lifetime, Offset, Payload, Precondition,
+    ContentType, Create, CreateFailure, CreateStreamResult, Created, Feature, Lifetime, Offset, Precondition,
     StreamName, TailEvent, Unmet, Window,
 };
 
@@ -107,7 +107,7 @@ fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> R
             fork: None,
         },
     };
-    let payload = &command.request.payload;
+    let payload = create.payload.clone();
     let room = overlay.check_room(name, payload.stored_bytes());
     room.map_err(|fault| Stop::Refused(fault.into()))?;
     let too_long = Stop::Refused(CreateFailure::TooLong);

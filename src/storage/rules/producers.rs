@@ -65,7 +65,7 @@ mod tests {
     use crate::backends::file::{FileOptions, FileStorage};
     use crate::backends::memory::MemoryStorage;
     use crate::backends::redb::{RedbOptions, RedbStorage};
-    use crate::contract::{Maintenance as _, Queries as _, Storage};
+    use crate::contract::{Queries as _, Storage};
     use crate::types::command::{self, Batch, Command, Reply, Target, WriteReply};
     use crate::types::version::RulesVersion;
 

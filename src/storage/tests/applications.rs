@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use weir_protocol::{Offset, Unmet, slot};
+use weir_protocol::{Offset, slot};
 use weir_storage::RulesVersion;
 use weir_storage::command::{self, Command, Refusal, Reply, WriteReply};
 use weir_storage::features::retention::{self, GroupPolicies, Limits, Policy, PolicyState, Sweep, Totals, UsageQuery};

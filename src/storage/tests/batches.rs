@@ -5,8 +5,8 @@ use weir_protocol::{
     AppendFailure, CreateFailure, CreateStreamResult, DeleteFailure, HeadFailure, Lifetime, ReadFrom, TailEvent,
     Timestamp,
 };
-use weir_storage::command::{Batch, Command, Reply, Target, WriteReply};
-use weir_storage::{Change, Expired, RulesVersion};
+use weir_storage::RulesVersion;
+use weir_storage::command::{Batch, Change, Command, Expired, Reply, Target, WriteReply};
 use weir_subscription::{Action, Pattern};
 
 use crate::commands;

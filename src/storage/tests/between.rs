@@ -3,12 +3,12 @@
 use weir_protocol::{
     CreateFailure, CreateStreamResult, ForkRequest, Lifetime, Offset, ReadFailure, ReadFrom, StreamFault,
 };
-use weir_storage::command::{self, Command, Reply, Target, WriteReply};
+use weir_storage::command::{self, Command, Reply, Retain, Target, WriteReply};
 use weir_storage::contract::Queries as _;
 use weir_storage::features::tier::Blocks;
 use weir_storage::{
     Boundary, Fetched, Probed, RETAINED_FOR_MS, RedbOptions, RedbStorage, Reference, RemoteRange, ResolvedOrigin,
-    Retain, Retained, Storage,
+    Retained, Storage,
 };
 
 use crate::commands;

@@ -1,8 +1,8 @@
 //! Commands without options, in a form that lets different ones share a list.
 
 use weir_protocol::{Append, Create, Offset, StreamName};
-use weir_storage::command::{self, Command};
-use weir_storage::{Moment, ResolvedOrigin, Retain, RulesVersion};
+use weir_storage::command::{self, Command, Retain};
+use weir_storage::{Moment, ResolvedOrigin, RulesVersion};
 
 pub(crate) fn create(name: StreamName, create: Create) -> Command {
     command::Create::new(name, create).into()

@@ -7,7 +7,7 @@ use weir_protocol::{
     AppendFailure, CreateFailure, DeleteFailure, Lifetime, ListRequest, ProducerHeaders, StreamSeq, Timestamp,
 };
 use weir_storage::backends::{Backend, Notifying};
-use weir_storage::contract::{Maintenance as _, Messages, Storage, StreamConfig};
+use weir_storage::contract::{Maintenance as _, Messages, Queries as _, Storage, StreamConfig};
 use weir_storage::{Erasure, FileOptions, FileStorage, MemoryStorage, Moment, RedbOptions, RedbStorage};
 
 use crate::example_backend::MapStorage;
@@ -50,7 +50,7 @@ fn cleanup_keeps_live_streams_if_the_clocks_differ() {
     brief.lifetime = Lifetime::Ttl(60);
     store.create_stream(&name("brief"), brief, now).unwrap();
     // A live stream that counts as due is examined again and again, and a thousand of them never let the cleanup end.
-    assert_eq!(weir_storage::Storage::has_due(&store, now), Ok(false));
+    assert_eq!(store.has_due(now), Ok(false));
     assert_eq!(store.cleanup_expired_streams(now), Ok(0));
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 use weir_protocol::producer::ProducerHeaders;
 use weir_protocol::{Lifetime, ReadFailure, ReadFrom, StreamFault, Timestamp};
-use weir_storage::command::{Batch, Command, Expire};
+use weir_storage::command::{Applied, Batch, Command, Expire};
 use weir_storage::contract::{Maintenance as _, Queries as _};
 use weir_storage::{
     Damage, ExportVerifier, FileOptions, FileStorage, Moment, RedbOptions, RedbStorage, RulesVersion, ScrubCursor,
@@ -39,6 +39,13 @@ pub(crate) fn apply(store: &dyn Storage, ops: impl IntoIterator<Item = Command>)
     };
     store.apply(batch).unwrap();
     store.checkpoint().unwrap();
+}
+
+fn apply_durably(store: &dyn Storage, op: Command) -> Result<Applied, StorageError> {
+    store.apply(Batch {
+        durable: true,
+        ..Batch::of([op], Moment::default())
+    })
 }
 
 fn payload(number: usize) -> String {
@@ -115,7 +122,7 @@ fn check(store: &dyn Storage, intact: &Bytes, case: &str) -> bool {
     let mut has_failed = false;
     for number in (0..STREAMS).step_by(7) {
         match support::read(
-            &store,
+            store,
             &name(&format!("fork/{number}")),
             ReadFrom::Start,
             1 << 20,
@@ -249,10 +256,7 @@ fn write_fails_on_damaged_table() {
     flip_text(&path, "the-producer");
     let mut retry = text("again");
     retry.producer = ProducerHeaders::parse(Some("the-producer"), Some("0"), Some("0")).unwrap();
-    let applied = store.apply(Batch {
-        durable: true,
-        ..Batch::of([commands::append(name("stream/1"), retry)], Moment::default())
-    });
+    let applied = apply_durably(&store, commands::append(name("stream/1"), retry));
     assert!(matches!(applied, Err(StorageError::Damaged(_))), "{applied:?}");
     assert!(store.damage().is_some());
 }
@@ -304,9 +308,7 @@ fn compaction_does_not_checksum_damaged_row_again() {
     let store = open(&path);
     apply(&store, [commands::create(name("small"), text_stream())]);
     for number in 0..300 {
-        store
-            .append(&name("small"), text(&payload(number)), Moment::default())
-            .unwrap();
+        apply_durably(&store, commands::append(name("small"), text(&payload(number)))).unwrap();
     }
     flip_text(&path, "payload 290");
     while store.maintain().unwrap() {}
@@ -360,7 +362,7 @@ fn scrub_detects_damage_in_file_backend() {
     flip_text(&log.path(), "message 06");
     assert_eq!(scrub(&store)[0].stream, Some(name("long")));
     assert!(store.damage().is_some());
-    store.delete(&name("long"), Moment::default()).unwrap();
+    apply_durably(&store, commands::delete(name("long"))).unwrap();
     assert_eq!((scrub(&store), store.damage()), (vec![], None));
 }
 
@@ -378,7 +380,7 @@ fn compaction_of_damaged_log_in_file_backend_only_reports_it() {
     flip_text(&logs.next().unwrap().unwrap().path(), "message 11");
     assert_eq!(settle(&store), Ok(()));
     assert_eq!(store.damage().unwrap().stream, Some(name("long")));
-    store.delete(&name("long"), Moment::default()).unwrap();
+    apply_durably(&store, commands::delete(name("long"))).unwrap();
     assert_eq!((scrub(&store), store.damage()), (vec![], None));
 }
 

@@ -275,7 +275,7 @@ fn gaps_between_block_pieces_are_lost_until_salvaged() {
     assert!(tiered.read(&name("a"), ReadFrom::Start, ALL).is_err());
 
     // The checksum of the original block verifies a copy of a gap.
-    let mut salvage = Salvage::in_store(&**tiered.store.storage(), &gaps[1..]).unwrap();
+    let mut salvage = Salvage::for_store(&**tiered.store.storage(), &gaps[1..]).unwrap();
     salvage.offer_object(whole.object, &tiered.bucket[&whole.object]);
     tiered.put_back(&mut salvage);
     let read = tiered.read(&name("a"), ReadFrom::At(offset(5)), ALL).unwrap();

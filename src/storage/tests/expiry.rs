@@ -4,8 +4,7 @@ use weir_protocol::{
     AppendFailure, CreateFailure, CreateStreamResult, DeleteFailure, HeadFailure, Lifetime, ListRequest, ReadFailure,
     ReadFrom, Timestamp,
 };
-use weir_storage::Expired;
-use weir_storage::command::Reply;
+use weir_storage::command::{Expired, Reply};
 
 use crate::commands;
 use crate::support::{ALL, AppendWords as _, CreateWords as _, Store, fork, message, name, text, text_stream};

@@ -1,8 +1,8 @@
 //! What one step of freeing deleted and trimmed data costs in the redb backend.
 
+use weir_storage::RulesVersion;
 use weir_storage::command::Command;
 use weir_storage::contract::{Maintenance as _, Queries as _};
-use weir_storage::{RulesVersion, Storage as _};
 
 use crate::commands;
 use crate::counted::CountedFiles;

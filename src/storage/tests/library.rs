@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::path::Path;
 
-use weir_protocol::{Append, Create};
+use weir_protocol::Append;
 use weir_storage::backends::Limited;
 use weir_storage::contract::Queries as _;
 use weir_storage::prelude::*;

@@ -1,8 +1,8 @@
 //! An export of a cold store announces its reads, so that they overlap.
 
 use bytes::Bytes;
-use weir_storage::contract::{Maintenance as _, Queries as _};
-use weir_storage::{RulesVersion, Storage as _};
+use weir_storage::RulesVersion;
+use weir_storage::contract::Queries as _;
 
 use crate::commands;
 use crate::counted::CountedFiles;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use weir_protocol::{Lifetime, slot};
-use weir_storage::command::{self, Batch};
+use weir_storage::command::{self, Batch, Retain};
 use weir_storage::contract::Maintenance as _;
 use weir_storage::features::retention::{self, GroupPolicies, Limits, Policy, PolicyState, Sweep};
 use weir_storage::features::split::{Command, Phase, Plan, SlotSet, Step};
-use weir_storage::{ChildProgress, ChildStore, RedbOptions, RedbStorage, Retain, RulesVersion, Storage as _};
+use weir_storage::{ChildProgress, ChildStore, RedbOptions, RedbStorage, RulesVersion, Storage as _};
 use weir_subscription::{Action, Config, Nothing, StreamPosition, Watcher};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 

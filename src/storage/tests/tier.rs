@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use weir_protocol::{CreateFailure, Feature, Offset, ReadFailure, ReadFrom, ReadResult, StreamName, Unmet};
+use weir_protocol::{CreateFailure, Feature, Offset, ReadFailure, ReadFrom, ReadResult, StreamName};
 use weir_storage::command::{self, Batch, Refusal, Reply, Target};
 use weir_storage::features::tier::{
     self, Block, Blocks, BoundaryQuery, Command, Extent, ObjectId, Pack, Publish, Recall, Salvage, TIERED, Update,

@@ -1,7 +1,7 @@
 //! What a store records about its bucket: the location, lineages, and lost extents with their readers and their repair.
 
 use bytes::Bytes;
-use weir_protocol::{ReadFailure, ReadFrom, StreamFault, Unmet};
+use weir_protocol::{ReadFailure, ReadFrom, StreamFault};
 use weir_storage::RulesVersion;
 use weir_storage::command::{Refusal, Reply};
 use weir_storage::features::tier::{self, BucketState, Extent, Salvage};

@@ -1,11 +1,11 @@
 //! What trims free and keep, and the precision of age limits. `model/` has random histories.
 
 use bytes::Bytes;
-use weir_protocol::{CreateFailure, Lifetime, ReadFailure, Retention, Timestamp, Unmet, Window};
-use weir_storage::command::{self, Refusal, Reply, Target};
+use weir_protocol::{CreateFailure, Lifetime, ReadFailure, Retention, Timestamp, Window};
+use weir_storage::command::{self, Refusal, Reply, Retain, Target};
 use weir_storage::features::retention::{self, Command, Limits, Policy, PolicySet, Sweep, UsageQuery};
 use weir_storage::features::tier::Blocks;
-use weir_storage::{Fetched, RedbOptions, RedbStorage, RemoteRange, Retain, RulesVersion, Storage};
+use weir_storage::{Fetched, RedbOptions, RedbStorage, RemoteRange, RulesVersion, Storage};
 
 use crate::commands;
 use crate::suite;

@@ -2,8 +2,8 @@
 
 use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{CreateFailure, CreateStreamResult, HeadFailure, Lifetime, StreamFault, Timestamp};
-use weir_storage::command::{Reply, WriteReply};
-use weir_storage::{Expired, MAX_FORK_DEPTH, Moment, RulesVersion, StorageError};
+use weir_storage::command::{Expired, Reply, WriteReply};
+use weir_storage::{MAX_FORK_DEPTH, Moment, RulesVersion, StorageError};
 
 use crate::commands;
 use crate::support::{BEGIN, CreateWords as _, Kind, Store, fork, name, text, text_stream};

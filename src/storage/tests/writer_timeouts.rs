@@ -4,7 +4,7 @@ use weir_protocol::import::Part;
 use weir_protocol::reason::Mismatch;
 use weir_protocol::{
     Append, AppendFailure, Create, CreateFailure, CreateStreamResult, Created, HeadFailure, Lifetime, TailEvent,
-    Timestamp, Unmet,
+    Timestamp,
 };
 use weir_storage::RulesVersion;
 use weir_storage::command::{self, Command, Refusal, Reply};

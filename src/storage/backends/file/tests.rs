@@ -7,7 +7,7 @@ use weir_protocol::{
 
 use super::disk::faults::{set_space, set_sync_fails};
 use super::{FileOptions, FileStorage};
-use crate::contract::{Maintenance as _, Queries as _, Storage as _};
+use crate::contract::{Maintenance as _, Storage as _};
 use crate::types::command::{self, Batch, Operation};
 use crate::types::error::StorageError;
 

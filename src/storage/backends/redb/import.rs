@@ -145,7 +145,7 @@ mod tests {
 
     use crate::backends::redb::{RedbOptions, RedbStorage};
     use crate::contract::Import;
-    use crate::contract::{Maintenance as _, Queries as _, Storage as _};
+    use crate::contract::{Queries as _, Storage as _};
     use crate::types::command::{self, Batch};
 
     /// Puts all chunks of a store of 8 MiB into the file `copy`, with a cache that could hold them.

@@ -78,7 +78,7 @@ mod tests {
 
     use super::*;
     use crate::backends::redb::{RedbOptions, RedbStorage};
-    use crate::contract::{Maintenance as _, Messages, Queries as _, Storage as _, StreamConfig};
+    use crate::contract::{Messages, Storage as _, StreamConfig};
 
     thread_local! {
         static FREE_BYTES: Cell<u64> = const { Cell::new(u64::MAX) };

@@ -12,9 +12,10 @@ use bytes::Bytes;
 use proptest::strategy::{Strategy, ValueTree as _};
 use proptest::test_runner::{Config, TestRunner};
 use weir_protocol::{Feature, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamName, TailEvent};
-use weir_storage::command::Batch;
+use weir_storage::command::{Batch, Change};
+use weir_storage::contract::PendingCheckpoint;
 use weir_storage::features::retention::Sweep;
-use weir_storage::{Change, PendingCheckpoint, RedbOptions, RedbStorage, RulesVersion, ScrubCursor};
+use weir_storage::{RedbOptions, RedbStorage, RulesVersion, ScrubCursor};
 use xxhash_rust::xxh3::Xxh3;
 
 use self::steps::{Step, all_names, earlier, steps, steps_with_retention};

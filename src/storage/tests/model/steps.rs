@@ -5,7 +5,7 @@ use proptest::option;
 use proptest::prelude::*;
 use weir_protocol::{
     Append, Create, ForkRequest, Lifetime, Offset, Payload, ProducerHeaders, ReadFrom, Retention, StreamName,
-    StreamSeq, Timestamp, Window,
+    StreamSeq, Timestamp,
 };
 use weir_storage::Moment;
 use weir_storage::command::Command;

@@ -76,7 +76,8 @@ impl Run {
     }
 
     /// Applies one command to the store and to the model.
-    pub(super) fn apply(&mut self, op: Command) {
+    pub(super) fn apply(&mut self, op: impl Into<Command>) {
+        let op = op.into();
         let reply = self.world.apply(self.store.at(), &op);
         assert_eq!(self.store.apply(vec![op]).replies, [reply]);
     }

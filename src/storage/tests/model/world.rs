@@ -9,8 +9,8 @@ use weir_protocol::{
     Feature, ForkRequest, HeadFailure, Incarnation, Lifetime, ListPage, ListRequest, Offset, ProducerAck, ReadFailure,
     ReadFrom, Retention, StreamFault, StreamMetadata, StreamName, StreamSummary, TailEvent, Timestamp,
 };
-use weir_storage::command::{Command, Reply, Target};
-use weir_storage::{Change, Expired, Moment, RulesVersion};
+use weir_storage::command::{Change, Command, Expired, Reply, Target};
+use weir_storage::{Moment, RulesVersion};
 
 use super::retention::{Kept, Policies};
 
