@@ -10,7 +10,7 @@ use futures_util::stream::Stream;
 use weir_meta::Command;
 use weir_proto::meta::BackupPoint;
 use weir_protocol::{Feature, StreamFault};
-use weir_storage::Export;
+use weir_storage::contract::Export;
 
 use super::tier_repair::failed;
 use super::{Admin, AdminError};

@@ -167,9 +167,11 @@ impl Admin {
         let url = self.tier.majority_url().await;
         let refusal = "a majority of the nodes must respond at their recorded addresses, and have the same tier_url";
         let url = url.ok_or_else(|| AdminError::Impossible(refusal.to_owned()))?;
-        let mut update = Update::default();
-        update.location = url.clone();
-        update.relocate = true;
+        let update = Update {
+            location: url.clone(),
+            relocate: true,
+            ..Update::default()
+        };
         let relocate = |group: Arc<Group>| {
             let update = update.clone();
             async move {

@@ -12,10 +12,10 @@ use tempfile::TempDir;
 use thiserror::Error;
 use weir_protocol::Feature;
 use weir_storage::command::{Batch, Upgrade};
-use weir_storage::contract::Storage;
+use weir_storage::contract::{Export, ProducerTable, Storage};
 use weir_storage::features::split::{Built, Phase, Plan, SlotSet, Step};
 use weir_storage::features::tier::Object;
-use weir_storage::{ChildProgress, Export, ForkOf, Moment, ProducerTable, RealFiles, RulesVersion, StorageError};
+use weir_storage::{ChildProgress, ForkOf, Moment, RealFiles, RulesVersion, StorageError};
 
 use super::restore::{CACHE_BYTES, apply_step, end_split};
 use super::slots::is_handing_over;

@@ -368,10 +368,12 @@ impl Store {
             deletes.applied = Some(position.encode_to_vec().into());
             streams.apply(deletes)?;
             // The objects were copied to the new cluster's own folder. The group's leader finds that location and records it.
-            let mut update = Update::default();
-            update.relocate = true;
-            update.unshare = true;
-            update.unknown_objects = Some(0);
+            let update = Update {
+                relocate: true,
+                unshare: true,
+                unknown_objects: Some(0),
+                ..Update::default()
+            };
             streams.apply(Batch::of([update], at))?;
             streams.checkpoint()
         })

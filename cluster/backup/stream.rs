@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use weir_consensus::blocking::blocking;
-use weir_storage::Export;
+use weir_storage::contract::Export;
 use weir_storage::features::tier::Extent;
 
 use super::frames::{compressed_frame, filler, frame};

@@ -63,7 +63,7 @@ impl Stores<'_> {
             return Ok(StreamPosition::default());
         };
         // At time zero, no stream has expired. The groups remove expired streams later.
-        match store.describe(&name, Moment::default()).map(|head| head.value) {
+        match store.head(&name, Moment::default()).map(|head| head.value) {
             Ok(metadata) => Ok(seen(&metadata)),
             Err(HeadFailure::NotFound | HeadFailure::Gone) => Ok(StreamPosition::default()),
             Err(HeadFailure::Fault(fault)) => Err(StorageError::Damaged(fault.to_string())),

@@ -120,7 +120,7 @@ impl Failure for CreateFailure {
 
     fn from_pb(failure: &pb::Failure) -> Result<Self, Malformed> {
         Ok(match failure.code {
-            1 => Self::ConfigMismatch(Mismatch::from_text(&failure.text).unwrap_or(Mismatch::Other("configuration"))),
+            1 => Self::ConfigMismatch(Mismatch::from_text(&failure.text).unwrap_or(Mismatch::Unknown)),
             2 => Self::NameHeld,
             3 => Self::SourceNotFound,
             4 => Self::SourceGone,
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn decoded_failures_encode_identically() {
-        for why in FaultReason::ALL.iter().chain(&[FaultReason::Other("")]) {
+        for why in FaultReason::ALL {
             let first = fault_to_pb(&why.fault());
             let again = fault_to_pb(&fault_from_pb(&first).unwrap());
             assert_eq!(again, first, "{why:?}");

@@ -2,8 +2,8 @@
 
 use weir_proto::entry as pb;
 use weir_protocol::{ForkRequest, Offset, ReadFailure, Timestamp};
-use weir_storage::command::RetainSource;
-use weir_storage::{Boundary, Fetched, Reference, RemoteRange, ResolvedOrigin, Retain, Retained};
+use weir_storage::command::{Retain, RetainSource};
+use weir_storage::{Boundary, Fetched, Reference, RemoteRange, ResolvedOrigin, Retained};
 
 use super::failure::{Failure as _, maybe_offset};
 use super::read::{run_from_pb, run_to_pb};

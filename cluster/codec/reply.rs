@@ -9,8 +9,8 @@ use weir_proto::entry::outcome::Outcome as Tag;
 use weir_protocol::import::Imported;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{Appended, CreateStreamResult, Created, DeleteFailure, ProducerAck, Unmet};
-use weir_storage::command::{Command, Refusal, Reply, Target, WriteReply};
-use weir_storage::{Expired, Probed};
+use weir_storage::Probed;
+use weir_storage::command::{Command, Expired, Refusal, Reply, Target, WriteReply};
 
 use super::failure::{Failure, fault_to_pb};
 use super::fork::{retained_from_pb, retained_to_pb};

@@ -13,11 +13,9 @@ use weir_protocol::{
     ForkRequest, Incarnation, Lifetime, Offset, Payload, Precondition, ProducerAck, ProducerHeaders, StreamName,
     StreamSeq, Timestamp, TrimFailure, Unmet,
 };
-use weir_storage::command::{self, Command, Refusal, Reply, Target};
-use weir_storage::{
-    Boundary, Expired, Inheritance, Moment, Probed, Reference, ResolvedOrigin, Retain, Retained, RulesVersion,
-    retention, split, tier,
-};
+use weir_storage::command::{self, Command, Expired, Refusal, Reply, Retain, Target};
+use weir_storage::features::{retention, split, tier};
+use weir_storage::{Boundary, Inheritance, Moment, Probed, Reference, ResolvedOrigin, Retained, RulesVersion};
 use weir_subscription::{Action, Nothing};
 
 use super::{Malformed, proposal_from_pb, proposal_to_pb, reply_from_pb, reply_to_pb, restore_kind};

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use weir_storage::contract::Storage;
-use weir_storage::{ChildStore, Import, RedbOptions, RedbStorage, StorageError, StoreFiles};
+use weir_storage::contract::{Import, Storage};
+use weir_storage::{ChildStore, RedbOptions, RedbStorage, StorageError, StoreFiles};
 
 /// Where a store is, or will be.
 #[derive(Debug, Clone)]

@@ -191,7 +191,7 @@ impl PendingDrops {
         self.has_more |= notifications.len() == PAGE;
         for notification in notifications {
             let name = StreamName::new(&notification.stream);
-            let exists = name.is_ok_and(|name| store.describe(&name, Moment::default()).is_ok());
+            let exists = name.is_ok_and(|name| store.head(&name, Moment::default()).is_ok());
             if !exists {
                 let id = xxh3_64_with_seed(notification.stream.as_bytes(), notification.seen.incarnation);
                 self.messages.push(id);

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use weir_budget::Client;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Consistency, ContentType, Create, CreateFailure, CreateStreamResult, Created, Described, ForkRequest, HeadFailure,
-    Offset, StreamFault, StreamMetadata, StreamName, Written,
+    Offset, StreamFault, StreamMetadata, StreamName, WriteOptions, Written,
 };
-use weir_storage::command::{self, Release, RetainSource, unconditional};
-use weir_storage::{Reference, ResolvedOrigin, Retain, Retained};
+use weir_storage::command::{self, Release, Retain, RetainSource, unconditional};
+use weir_storage::{Reference, ResolvedOrigin, Retained};
 
 use super::Forks;
 use crate::group::Group;

@@ -1,9 +1,8 @@
 //! A planted bug: the two steps in the wrong order. Between them, nothing retains the source for the fork.
 
 use weir_budget::Client;
-use weir_protocol::service::WriteOptions;
 use weir_protocol::{
-    Consistency, Create, CreateFailure, Created, ForkRequest, HeadFailure, Lifetime, StreamName, Written,
+    Consistency, Create, CreateFailure, Created, ForkRequest, HeadFailure, Lifetime, StreamName, WriteOptions, Written,
 };
 use weir_storage::command::{self, unconditional};
 use weir_storage::{Boundary, Reference, ResolvedOrigin, Retained};

@@ -84,7 +84,7 @@ async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, StreamFa
             };
             let mut page = replica.references(after.as_ref(), REFERENCES_PER_ROUND)?;
             page.references.retain(|reference| {
-                let source = store.describe(&reference.source, now);
+                let source = store.head(&reference.source, now);
                 !source.is_ok_and(|source| source.window.earliest == Offset::default())
             });
             Ok(page)

@@ -162,7 +162,7 @@ impl Drop for Waiter {
 
 #[cfg(test)]
 mod tests {
-    use weir_storage::split::Ownership;
+    use weir_storage::features::split::Ownership;
 
     use super::*;
 

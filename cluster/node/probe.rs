@@ -12,10 +12,11 @@ use weir_journal::{Leader, LogId};
 use weir_proto::entry as pb;
 use weir_protocol::Timestamp;
 use weir_storage::command::{Command, Reply};
+use weir_storage::contract::ProducerTable;
 use weir_storage::features::split::Phase;
 use weir_storage::features::{subscriptions, tier};
-use weir_storage::{ChildProgress, ProducerTable, StoreFiles};
-use weir_subscription::{Note, Subscription};
+use weir_storage::{ChildProgress, StoreFiles};
+use weir_subscription::{Notification, Subscription};
 
 use crate::codec::proposal_from_pb;
 use crate::control::MetaGroupState;
@@ -41,7 +42,7 @@ pub struct Probe {
 #[derive(Debug, Clone, Default)]
 pub struct SubscriptionWork {
     /// Streams that have changed, with the subscriptions that have not been notified yet.
-    pub notes: Vec<Note>,
+    pub notes: Vec<Notification>,
     /// The group's subscriptions that need upkeep, without their links: the simulation reads this after every step.
     pub subscriptions: Vec<Subscription>,
     /// The steady clock, in milliseconds.
@@ -152,7 +153,7 @@ impl Probe {
             .map_err(io::Error::other)?;
         let heads = queued
             .iter()
-            .filter_map(|(_, id)| subscriptions::load(&*store, id, &subscriptions::Links::None).transpose());
+            .filter_map(|(_, id)| subscriptions::load(&*store, id, &subscriptions::Selection::Head).transpose());
         Ok(SubscriptionWork {
             notes: subscriptions::notes(&*store, MAX_WORK, MAX_WORK, |_| true).map_err(io::Error::other)?,
             subscriptions: heads.collect::<Result<_, _>>().map_err(io::Error::other)?,

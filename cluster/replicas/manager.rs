@@ -142,7 +142,7 @@ impl HostError {
 
 fn advice(error: &StorageError) -> String {
     match error {
-        StorageError::Damaged(_) | StorageError::Failed(_) => format!(". {ADVICE}"),
+        StorageError::Damaged(_) | StorageError::Failed(_) | StorageError::Violated(_) => format!(". {ADVICE}"),
         _ => String::new(),
     }
 }

@@ -1,9 +1,8 @@
 //! Proposes a client's write with its options.
 
 use weir_budget::Client;
-use weir_protocol::service::WriteOptions;
 use weir_protocol::{
-    Append, AppendFailure, Appended, CreateFailure, Created, Precondition, StreamName, WriteResult, slot,
+    Append, AppendFailure, Appended, CreateFailure, Created, Precondition, StreamName, WriteOptions, WriteResult, slot,
 };
 use weir_storage::command::{self, Command, Create, Operation};
 

@@ -14,12 +14,11 @@ use weir_budget::{Client, Held};
 use weir_meta::{Command, EPOCH_OF_COPY, MetaState};
 use weir_protocol::api::{Appending, HeldRead, StreamApi};
 use weir_protocol::import::{Imported, Part};
-use weir_protocol::service::WriteOptions;
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
     Append, Consistency, Create, CreateFailure, Created, DeleteFailure, Described, HeadFailure, Incarnation,
     ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom, StreamFault, StreamMetadata,
-    StreamName, TailWatch, TrimFailure, Unmet, WriteError, WriteResult,
+    StreamName, TailWatch, TrimFailure, Unmet, WriteError, WriteOptions, WriteResult,
 };
 
 use super::ClusterStreams;

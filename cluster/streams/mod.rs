@@ -29,12 +29,11 @@ use weir_proto::entry as pb;
 use weir_protocol::api::HeldRead;
 use weir_protocol::import::{Imported, Part};
 use weir_protocol::reason::FaultReason;
-use weir_protocol::service::WriteOptions;
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
     Append, AppendFailure, Appended, Consistency, Create, CreateFailure, Created, DeleteFailure, Described,
     HeadFailure, Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom,
-    StreamFault, StreamMetadata, StreamName, TailWatch, TrimFailure, WriteResult,
+    StreamFault, StreamMetadata, StreamName, TailWatch, TrimFailure, WriteOptions, WriteResult,
 };
 use weir_storage::command;
 use weir_storage::features::tier::{BoundaryQuery, LocalBoundary};

@@ -4,10 +4,9 @@ use std::collections::HashMap;
 
 use parking_lot::RwLock;
 use weir_budget::Client;
-use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Append, AppendFailure, Appended, Consistency, Create, CreateFailure, Created, HeadFailure, Offset, Payload,
-    Precondition, StreamFault, StreamName, Unmet, WriteError, WriteResult,
+    Precondition, StreamFault, StreamName, Unmet, WriteError, WriteOptions, WriteResult,
 };
 use weir_storage::command;
 use weir_storage::features::retention::{PolicyState, Totals, prefixes};

@@ -2,8 +2,7 @@
 
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{Create, Offset, json};
+use weir_protocol::{Create, Offset, WriteOptions, json};
 use weir_subscription::{Acknowledgement, Claimed, Code, SubscriptionFailure};
 
 use crate::subscriptions::{BASE_URL, create_json, pull, write};

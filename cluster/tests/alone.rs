@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_cluster::meta::{Command, NodeId};
 use weir_cluster::{DiskError, Node, OpenError};
-use weir_protocol::service::WriteOptions;
+use weir_protocol::WriteOptions;
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until_led};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_cluster::{Node, NodeOptions};
-use weir_protocol::service::WriteOptions;
+use weir_protocol::WriteOptions;
 use weir_test_kit::wait::eventually_async;
 
 use crate::partition::Partition;

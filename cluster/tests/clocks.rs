@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_cluster::{Node, NodeStatus, SystemClock};
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{Clock, Consistency, Create, CreateStreamResult, HeadFailure, Lifetime, Payload, Timestamp};
+use weir_protocol::{
+    Clock, Consistency, Create, CreateStreamResult, HeadFailure, Lifetime, Payload, Timestamp, WriteOptions,
+};
 
 use weir_subscription::Linked;
 use weir_test_kit::wait::eventually_async;

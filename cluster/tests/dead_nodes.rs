@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use weir_budget::Client;
 use weir_cluster::{Node, RepairOptions};
-use weir_protocol::Consistency;
-use weir_protocol::service::WriteOptions;
+use weir_protocol::{Consistency, WriteOptions};
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{Place, append, create_text, name, places, read_all};

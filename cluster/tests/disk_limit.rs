@@ -11,8 +11,7 @@ use redb::StorageBackend;
 use weir_budget::Client;
 use weir_cluster::{MemoryBudget, Node};
 use weir_protocol::reason::FaultReason;
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{CreateFailure, StreamName};
+use weir_protocol::{CreateFailure, StreamName, WriteOptions};
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 

@@ -7,8 +7,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_cluster::{Node, NodeOptions};
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{Clock, Consistency, Create, ForkRequest, HeadFailure, Lifetime, Offset, Payload, Retention};
+use weir_protocol::{
+    Clock, Consistency, Create, ForkRequest, HeadFailure, Lifetime, Offset, Payload, Retention, WriteOptions,
+};
 use weir_subscription::{Code, Config};
 use weir_test_kit::wait::eventually_async;
 
@@ -194,8 +195,10 @@ async fn create_aging(node: &Node, stream: &str, seconds: u64) {
         seconds: Some(seconds),
     };
     let (streams, stream) = (node.streams(), name(stream));
-    let mut options = WriteOptions::default();
-    options.retention = retention;
+    let options = WriteOptions {
+        retention,
+        ..WriteOptions::default()
+    };
     let created = streams.create(Client::node(), &stream, with_message(), options);
     created.await.unwrap();
 }

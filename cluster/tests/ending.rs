@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 use redb::StorageBackend;
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::service::WriteOptions;
+use weir_protocol::WriteOptions;
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 

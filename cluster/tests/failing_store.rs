@@ -9,8 +9,7 @@ use parking_lot::RwLock;
 use redb::StorageBackend;
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{AppendFailure, Consistency, Precondition, StreamFault};
+use weir_protocol::{AppendFailure, Consistency, Precondition, StreamFault, WriteOptions};
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 

@@ -2,9 +2,9 @@
 
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Consistency, Create, CreateStreamResult, ForkRequest, HeadFailure, Offset, Precondition, Read, ReadFrom,
+    WriteOptions,
 };
 use weir_test_kit::wait::eventually_async;
 

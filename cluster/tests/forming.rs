@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_cluster::{Node, NodeOptions, OpenError, RecoveryRequest};
-use weir_protocol::service::WriteOptions;
+use weir_protocol::WriteOptions;
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::alarms::Alarms;

@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use async_trait::async_trait;
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::Consistency;
-use weir_protocol::service::WriteOptions;
+use weir_protocol::{Consistency, WriteOptions};
 use weir_subscription::{Code, Config, Refusal, Transport, Webhook};
 use weir_test_kit::wait::eventually_async;
 

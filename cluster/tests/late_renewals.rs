@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use weir_budget::Client;
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{Clock, Create, Lifetime, Payload};
+use weir_protocol::{Clock, Create, Lifetime, Payload, WriteOptions};
 use weir_subscription::Linked;
 use weir_test_kit::wait::eventually_async;
 

@@ -8,8 +8,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use weir_budget::Client;
 use weir_cluster::{Node, PolicyState};
-use weir_protocol::Offset;
-use weir_protocol::service::WriteOptions;
+use weir_protocol::{Offset, WriteOptions};
 use weir_subscription::{Acknowledgement, Action, Code, Config, MAX_WAKE_STREAMS, StreamPosition, StreamPositions};
 use weir_test_kit::wait::eventually_async;
 

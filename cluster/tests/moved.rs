@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::service::WriteOptions;
+use weir_protocol::WriteOptions;
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{Place, append, create_text, name, read_all, replicas_are_equal, three, until_led};

@@ -3,8 +3,7 @@
 use weir_budget::Client;
 use weir_cluster::Node;
 use weir_cluster::meta::{Command, TokenInfo};
-use weir_protocol::Consistency;
-use weir_protocol::service::WriteOptions;
+use weir_protocol::{Consistency, WriteOptions};
 use weir_subscription::{Acknowledgement, Claimed, Code, Config, Owner, SubscriptionFailure, parse_streams};
 use weir_test_kit::wait::eventually_async;
 

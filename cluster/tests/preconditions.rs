@@ -1,8 +1,7 @@
 //! Conditional writes through other nodes.
 
 use weir_budget::Client;
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{Offset, Precondition, Unmet, WriteError};
+use weir_protocol::{Offset, Precondition, Unmet, WriteError, WriteOptions};
 
 use crate::support::{append_text, create_text, name, scattered};
 

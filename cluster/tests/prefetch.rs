@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::join_all;
 use redb::StorageBackend;
 use weir_budget::Client;
-use weir_protocol::service::WriteOptions;
+use weir_protocol::WriteOptions;
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 

@@ -6,8 +6,7 @@ use weir_budget::Client;
 use weir_cluster::meta::Slot;
 use weir_cluster::meta::plan::Loss;
 use weir_cluster::{AdminError, Node, RecoveryReport, RecoveryRequest};
-use weir_protocol::Consistency;
-use weir_protocol::service::WriteOptions;
+use weir_protocol::{Consistency, WriteOptions};
 use weir_test_kit::wait::eventually_async;
 
 use crate::blocked_port;

@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::select_ok;
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     AppendFailure, Consistency, ListFilter, ListRequest, Offset, Read, ReadFailure, ReadFrom, StreamFault, TailEvent,
-    WriteError,
+    WriteError, WriteOptions,
 };
-use weir_storage::retention::{PolicyState, Totals};
+use weir_storage::features::retention::{PolicyState, Totals};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::support::{

@@ -5,8 +5,7 @@ use std::sync::atomic::Ordering;
 
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{AppendFailure, Consistency, StreamFault, TailEvent};
+use weir_protocol::{AppendFailure, Consistency, StreamFault, TailEvent, WriteOptions};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::blocked_port::{three, three_with, until_handed_over};

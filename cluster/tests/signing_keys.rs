@@ -8,8 +8,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use weir_budget::Client;
 use weir_cluster::{Node, SystemClock};
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{Clock, Timestamp};
+use weir_protocol::{Clock, Timestamp, WriteOptions};
 use weir_subscription::{Config, Refusal, Transport, Webhook};
 use weir_test_kit::wait::eventually_async;
 

@@ -2,8 +2,7 @@
 
 use weir_budget::Client;
 use weir_cluster::NodeOptions;
-use weir_protocol::Consistency;
-use weir_protocol::service::WriteOptions;
+use weir_protocol::{Consistency, WriteOptions};
 use weir_test_kit::raft_log::purges_entry;
 use weir_test_kit::wait::eventually_async;
 

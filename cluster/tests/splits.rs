@@ -7,10 +7,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_cluster::{AdminError, Node};
-use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Consistency, Create, ForkRequest, HeadFailure, ListFilter, ListRequest, Offset, Precondition, StreamMetadata,
-    TailEvent,
+    TailEvent, WriteOptions,
 };
 use weir_subscription::ListOptions;
 use weir_test_kit::wait::eventually_async;

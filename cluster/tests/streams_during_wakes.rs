@@ -6,8 +6,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{Consistency, Offset, Precondition};
+use weir_protocol::{Consistency, Offset, Precondition, WriteOptions};
 use weir_subscription::{Acknowledgement, Code, Config, Refusal, Transport, Webhook};
 use weir_test_kit::wait::eventually_async;
 

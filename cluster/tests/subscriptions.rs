@@ -9,8 +9,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use weir_budget::Client;
 use weir_cluster::{Node, StorageKind};
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{Consistency, ContentType, Create, Offset, Payload, Precondition};
+use weir_protocol::{Consistency, ContentType, Create, Offset, Payload, Precondition, WriteOptions};
 use weir_subscription::{
     Acknowledgement, Action, Claimed, Code, Config, Linked, ListOptions, Refusal, Subscription, SubscriptionFailure,
     Transport, Webhook,

@@ -11,10 +11,9 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use weir_budget::Client;
 use weir_cluster::{Node, NodeOptions, StorageKind};
-use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Append, Appended, Clock, Consistency, ContentType, Create, Lifetime, Payload, ProducerHeaders, Read, ReadFrom,
-    StreamName, Timestamp,
+    StreamName, Timestamp, WriteOptions,
 };
 use weir_test_kit::paths::scratch_on_tmpfs;
 use weir_test_kit::ports::port;

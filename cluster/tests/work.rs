@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use weir_budget::Client;
 use weir_cluster::{Node, RepairOptions, WorkSummary};
-use weir_protocol::service::WriteOptions;
+use weir_protocol::WriteOptions;
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::support::{Place, append, create_text, name, three, until_led};

@@ -125,8 +125,10 @@ impl GroupTier {
 
     /// Proposes an update for this node's bucket.
     pub(crate) async fn update(&self, change: impl FnOnce(&mut Update)) -> Result<(), StreamFault> {
-        let mut update = Update::default();
-        update.location = self.tier.client.url();
+        let mut update = Update {
+            location: self.tier.client.url(),
+            ..Update::default()
+        };
         change(&mut update);
         self.group.writer.propose(Client::node(), update).await
     }

@@ -27,9 +27,11 @@ const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Begins the lineage of a recovered cluster in a group. `epoch` is the cluster's new one.
 pub(crate) async fn begin_lineage(group: &Group, epoch: u64, knows_all_objects: bool) -> Result<(), StreamFault> {
-    let mut update = Update::default();
-    update.begin_lineage = Some(((epoch >> u32::BITS) as u32).max(1));
-    update.unshare = knows_all_objects;
+    let update = Update {
+        begin_lineage: Some(((epoch >> u32::BITS) as u32).max(1)),
+        unshare: knows_all_objects,
+        ..Update::default()
+    };
     group.writer.propose(weir_budget::Client::node(), update).await
 }
 

@@ -13,8 +13,7 @@ use futures_util::future::join;
 use tokio::time::sleep;
 use turmoil::Sim;
 use weir_budget::Client;
-use weir_protocol::service::WriteOptions;
-use weir_protocol::{Append, ContentType, Create, Lifetime, Payload, StreamName};
+use weir_protocol::{Append, ContentType, Create, Lifetime, Payload, StreamName, WriteOptions};
 
 use crate::invariant::Invariants;
 use crate::network::{self, node_name};

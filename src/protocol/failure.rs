@@ -5,7 +5,6 @@
 use thiserror::Error;
 
 use crate::content_type::ContentType;
-use crate::feature::Feature;
 use crate::json::JsonError;
 use crate::offset::Offset;
 use crate::reason::{FaultReason, Mismatch};
@@ -101,9 +100,6 @@ pub enum ClientLimit {
 /// What a server or a request lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Lack {
-    /// The cluster version that has this feature.
-    #[error("{}", .0.refusal())]
-    Feature(Feature),
     /// The version of the rules that has a command.
     #[error("this command needs a newer version of the store's rules")]
     Rules,

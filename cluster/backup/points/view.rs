@@ -11,8 +11,9 @@ use futures_util::stream::Stream;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use weir_proto::raft as pb;
+use weir_storage::contract::{Export, ProducerTable};
 use weir_storage::features::tier::{Extent, Object, ObjectId};
-use weir_storage::{Export, ForkOf, ProducerTable, StorageError};
+use weir_storage::{ForkOf, StorageError};
 
 use super::super::objects::Hold;
 use super::super::stream::{Origin, stream};

@@ -56,7 +56,7 @@ impl Reader {
         let now = local.now(&self.host.context.time);
         self.host
             .with_storage(&local, move |storage| {
-                Scope::Whole.guard(storage, || storage.list(&request, now))
+                Scope::Whole.guard(storage, || storage.list_streams(&request, now))
             })
             .await?
     }
@@ -197,7 +197,7 @@ fn scan_level(storage: &dyn Storage, request: ListRequest, bytes: usize, now: Mo
     let mut page = ListPage::default();
     let limit = request.limit;
     let mut next = ListRequest { limit: 1, ..request };
-    while let Some(stream) = storage.list(&next, now)?.streams.pop() {
+    while let Some(stream) = storage.list_streams(&next, now)?.streams.pop() {
         if page.streams.len() == limit {
             page.more = true;
             break;

@@ -30,8 +30,8 @@ use weir_mutant::Mutant;
 use weir_proto::raft;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{Consistency, StreamFault, StreamName, TailWatch, Timestamp};
-use weir_storage::contract::{Replication, Storage};
-use weir_storage::{Export, StorageError};
+use weir_storage::StorageError;
+use weir_storage::contract::{Export, Replication, Storage};
 
 use self::barrier::ReadBarrier;
 use crate::group::faults::NOT_SERVING;

@@ -141,7 +141,7 @@ impl Reader {
         }
         let name = name.clone();
         self.host
-            .with_storage(&local, move |storage| storage.describe(&name, now))
+            .with_storage(&local, move |storage| storage.head(&name, now))
             .await?
     }
 }

@@ -51,7 +51,7 @@ impl Cascades {
 
     /// Records a release that was applied with the entries up to `index`, unless its source is still live.
     pub(super) fn note(&mut self, release: &Release, store: &dyn Storage, index: u64) {
-        let source = store.describe(&release.reference.source, Moment::default());
+        let source = store.head(&release.reference.source, Moment::default());
         if !source.is_ok_and(|source| source.incarnation.id == release.reference.source_id) {
             self.record(release.depth, index);
         }

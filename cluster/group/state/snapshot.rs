@@ -4,7 +4,8 @@ use std::io;
 
 use bytes::Bytes;
 use weir_consensus::raft::SnapshotSource;
-use weir_storage::{Export, StorageError};
+use weir_storage::StorageError;
+use weir_storage::contract::Export;
 
 pub(crate) fn io_error(error: StorageError) -> io::Error {
     if let Some(violation) = error.violation() {

@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use weir_consensus::raft::{SharedTopics, Topics};
 use weir_protocol::{StreamName, TailEvent, TailWatch};
-use weir_storage::Change;
+use weir_storage::command::Change;
 use xxhash_rust::xxh3::xxh3_64;
 
 type Senders = HashMap<StreamName, watch::Sender<Option<TailEvent>>>;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use weir_budget::Client;
 use weir_protocol::Timestamp;
-use weir_storage::command::Expire;
+use weir_storage::Moment;
+use weir_storage::command::{Expire, Expired};
 use weir_storage::features::{retention, subscriptions};
-use weir_storage::{Expired, Moment};
 
 use super::Writer;
 use crate::group::host::replica::LocalReplica;

@@ -58,7 +58,7 @@ impl Attempts {
 
 #[cfg(test)]
 mod tests {
-    use weir_storage::tier::{OBJECT_BYTES, OBJECT_EXTENTS, ObjectId};
+    use weir_storage::features::tier::{OBJECT_BYTES, OBJECT_EXTENTS, ObjectId};
 
     use super::*;
 

@@ -57,7 +57,7 @@ pub(crate) fn next_round(
 
 #[cfg(test)]
 mod tests {
-    use weir_storage::tier::ObjectId;
+    use weir_storage::features::tier::ObjectId;
 
     use super::LastComparison::{Never, Old, Recent};
     use super::*;

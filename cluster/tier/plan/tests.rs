@@ -164,8 +164,10 @@ impl World {
             epoch: tier::state(&self.store).unwrap().epoch,
             random: self.last_upload,
         };
-        let mut update = Update::default();
-        update.begin_upload = Some(id.random);
+        let update = Update {
+            begin_upload: Some(id.random),
+            ..Update::default()
+        };
         self.apply(update);
         let mut pack = Pack::with_index(id, 0);
         let replica = self.store.replica().unwrap();
@@ -189,9 +191,11 @@ impl World {
 
     /// Proposes any upload in flight. The log may refuse it.
     fn publish(&mut self) {
-        let mut update = Update::default();
-        update.location = "s3://bucket".to_owned();
-        update.publish = take_any(&mut self.random, &mut self.uploads);
+        let update = Update {
+            location: "s3://bucket".to_owned(),
+            publish: take_any(&mut self.random, &mut self.uploads),
+            ..Update::default()
+        };
         self.apply(update);
     }
 

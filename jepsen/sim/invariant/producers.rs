@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_cluster::ReplayedProposal;
 use weir_protocol::CreateStreamResult;
 use weir_protocol::producer::{ProducerHeaders, ProducerState};
-use weir_storage::ProducerTable;
 use weir_storage::command::{Command, Reply, WriteReply};
+use weir_storage::contract::ProducerTable;
 
 use super::{Checked, violated};
 

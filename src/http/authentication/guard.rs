@@ -10,12 +10,11 @@ use weir_budget::{Client, Held};
 use weir_protocol::api::{Appending, HeldRead, StreamApi};
 use weir_protocol::import::{Imported, Part};
 use weir_protocol::list_filter::{by_update, merge_by_update};
-use weir_protocol::service::WriteOptions;
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
     Append, AppendFailure, Consistency, Create, CreateFailure, Created, DeleteFailure, Described, HeadFailure,
     Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom, StreamFault,
-    StreamMetadata, StreamName, TailEvent, TailWatch, Timestamp, TrimFailure, WriteResult,
+    StreamMetadata, StreamName, TailEvent, TailWatch, Timestamp, TrimFailure, WriteOptions, WriteResult,
 };
 
 use super::session::Session;

@@ -121,7 +121,7 @@ impl From<StreamFault> for Problem {
             )
             .because(Reason::Quota),
             StreamFault::TooManyStreams => Self::of(Code::TooManyStreams, &fault),
-            StreamFault::Unsupported(lack) => Self::new(Code::UnsupportedFeature, lack.text()),
+            StreamFault::Unsupported(lack) => Self::new(Code::UnsupportedFeature, lack.to_string()),
             StreamFault::LoginNeeded => {
                 Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer TOKEN")
             }

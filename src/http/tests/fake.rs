@@ -14,14 +14,13 @@ use weir_protocol::api::{Appending, HeldRead, StreamApi};
 use weir_protocol::import::{Imported, Part};
 use weir_protocol::producer::{ProducerCheck, ProducerState, check};
 use weir_protocol::reason::{FaultReason, Mismatch};
-use weir_protocol::service::WriteOptions;
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
     Append, AppendFailure, Appended, Clock, Consistency, ContentType, Create, CreateFailure, CreateStreamResult,
     Created, DeleteFailure, Described, HeadFailure, Incarnation, Lifetime, ListFilter, ListPage, ListRequest, Offset,
     Payload, Precondition, ProducerAck, Read, ReadFailure, ReadFrom, ReadResult, Run, StreamFault, StreamMetadata,
     StreamName, StreamSeq, StreamSummary, TailEvent, TailWatch, Timestamp, TrimFailure, Unmet, Window, WriteError,
-    WriteResult, Written,
+    WriteOptions, WriteResult, Written,
 };
 
 /// The time in every test: one second after the protocol's cursor epoch plus 1000 intervals.

@@ -46,8 +46,10 @@ impl Tiered {
     }
 
     pub(crate) fn update(&mut self, change: impl FnOnce(&mut Update)) {
-        let mut update = Update::default();
-        update.location = LOCATION.to_owned();
+        let mut update = Update {
+            location: LOCATION.to_owned(),
+            ..Update::default()
+        };
         change(&mut update);
         assert_eq!(self.apply(update), Reply::Bucket(()));
     }

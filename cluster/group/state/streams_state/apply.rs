@@ -94,10 +94,12 @@ impl StreamsState {
             // Followers act on other entries without a watch.
             self.watchers.changed.insert(Topics::ALL);
         }
-        let mut batch = Batch::default();
-        batch.commands = chunk.commands;
-        batch.is_divisible = self.mark.is_some();
-        batch.applied = Some(encode(position, replicated.dedup_table.last_at(), dedup_table));
+        let batch = Batch {
+            commands: chunk.commands,
+            is_divisible: self.mark.is_some(),
+            applied: Some(encode(position, replicated.dedup_table.last_at(), dedup_table)),
+            ..Batch::default()
+        };
         let store = self.store();
         let has_split = batch
             .commands

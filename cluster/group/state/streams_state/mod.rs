@@ -23,8 +23,8 @@ use weir_consensus::raft::{
 use weir_consensus::version::Versions;
 use weir_protocol::{Feature, Timestamp};
 use weir_storage::command::{Batch, Reply};
-use weir_storage::contract::{Replication, Storage};
-use weir_storage::{Export, MemtableBudget, ProducerTable, RulesVersion, StorageError};
+use weir_storage::contract::{Export, ProducerTable, Replication, Storage};
+use weir_storage::{MemtableBudget, RulesVersion, StorageError};
 use xxhash_rust::xxh3::Xxh3;
 
 pub(crate) use self::prefetch::Prefetcher;
@@ -263,13 +263,18 @@ impl StreamsState {
 }
 
 /// A backend without memtables makes the whole checkpoint in the first step.
-fn begin_checkpoint(store: &dyn Storage, applied: Bytes) -> Result<weir_storage::PendingCheckpoint, StorageError> {
+fn begin_checkpoint(
+    store: &dyn Storage,
+    applied: Bytes,
+) -> Result<weir_storage::contract::PendingCheckpoint, StorageError> {
     if let Some(store) = store.replica() {
         return store.try_checkpoint(applied);
     }
-    let mut batch = Batch::default();
-    batch.applied = Some(applied);
-    batch.durable = true;
+    let batch = Batch {
+        applied: Some(applied),
+        durable: true,
+        ..Batch::default()
+    };
     store.apply(batch)?;
     Ok(Box::new(|| Ok(())))
 }

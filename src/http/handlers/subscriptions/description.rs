@@ -6,7 +6,7 @@ use serde_json::Value;
 use weir_budget::Client;
 use weir_protocol::Timestamp;
 use weir_subscription::api::SubscriptionApi;
-use weir_subscription::{Pending, Root, Subscription, described_within};
+use weir_subscription::{Pending, Root, Subscription, described};
 
 /// What a description needs besides its subscription.
 pub(super) struct Description {
@@ -62,7 +62,7 @@ impl Description {
             Cow::Borrowed(subscription)
         };
         let time_of_day = |at| self.deadlines.iter().find(|(steady, _)| *steady == at)?.1;
-        let mut described = described_within(&visible, &self.key_id, self.max_streams, time_of_day);
+        let mut described = described(&visible, &self.key_id, self.max_streams, time_of_day);
         if let Some(pending) = self.pending {
             // The loaded links have more recent tails than the stored totals.
             for (field, stored) in [("pending_streams", pending.streams), ("pending_bytes", pending.bytes)] {

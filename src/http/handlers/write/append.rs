@@ -6,10 +6,10 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use weir_budget::Reservation;
-use weir_protocol::service::WriteOptions;
 use weir_protocol::validity::prior_failure;
 use weir_protocol::{
-    Append, Appended, Consistency, ContentType, Offset, Payload, ProducerHeaders, StreamName, StreamSeq, headers,
+    Append, Appended, Consistency, ContentType, Offset, Payload, ProducerHeaders, StreamName, StreamSeq, WriteOptions,
+    headers,
 };
 
 use super::{framing, retention, trim, writer_timeout};

@@ -8,11 +8,10 @@ use http::{HeaderMap, StatusCode};
 use weir_budget::Reservation;
 use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::reason::Mismatch;
-use weir_protocol::service::WriteOptions;
 use weir_protocol::validity::check_fork_offsets;
 use weir_protocol::{
     Consistency, ContentType, Create, CreateFailure, CreateStreamResult, Created, ForkRequest, HeadFailure, Lifetime,
-    Offset, Payload, Precondition, ReadFrom, StreamName, Written, headers,
+    Offset, Payload, Precondition, ReadFrom, StreamName, WriteOptions, Written, headers,
 };
 
 use super::{framing, retention, trim, writer_timeout};
