@@ -2,7 +2,7 @@
 
 use weir_protocol::{DeleteFailure, Run};
 use weir_storage::command::{self, Batch, Operation};
-use weir_storage::contract::{Queries as _, Storage as _};
+use weir_storage::contract::Storage as _;
 use weir_storage::{MemoryStorage, Moment};
 
 use super::*;
@@ -76,7 +76,7 @@ async fn run(seed: u64) {
     for step in 0..STEPS {
         let now = Moment::from(world.clock.now());
         let name = &names[random.usize(..names.len())];
-        let is_free = one.describe(name, now) == Err(HeadFailure::NotFound);
+        let is_free = one.head(name, now) == Err(HeadFailure::NotFound);
         let is_json = names.iter().position(|other| other == name).unwrap() % 2 == 0;
         let context = format!("seed {seed}, step {step}, {name}");
         match random.u8(..10) {
@@ -155,7 +155,7 @@ async fn run(seed: u64) {
     world.assert_no_leak().await;
     for name in &names {
         assert_eq!(
-            one.describe(name, world.clock.now().into()),
+            one.head(name, world.clock.now().into()),
             Err(HeadFailure::NotFound),
             "{name}"
         );

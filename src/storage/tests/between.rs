@@ -8,7 +8,7 @@ use weir_storage::contract::Queries as _;
 use weir_storage::features::tier::Blocks;
 use weir_storage::{
     Boundary, Fetched, Probed, RETAINED_FOR_MS, RedbOptions, RedbStorage, Reference, RemoteRange, ResolvedOrigin,
-    Retained, Storage,
+    Retained,
 };
 
 use crate::commands;

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Instant;
 
 use weir_storage::command::Batch;
-use weir_storage::contract::{Maintenance as _, Queries as _};
+use weir_storage::contract::Maintenance as _;
 use weir_storage::{DiskPressure, Moment, Reclaimed, RedbOptions, RedbStorage, RulesVersion, Storage};
 
 use crate::commands;

@@ -154,7 +154,7 @@ fn heavy_batch(number: usize, which: usize, names: &[StreamName], durable: bool)
 
 /// The results of this batch reveal the store's producers and sequence values, and its next id.
 pub(super) fn probe(names: &[StreamName]) -> Batch {
-    let mut ops = Vec::new();
+    let mut ops: Vec<Command> = Vec::new();
     for name in names {
         for (id, seq) in [
             ("producer-0", 1),

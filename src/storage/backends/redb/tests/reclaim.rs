@@ -16,7 +16,7 @@ use crate::backends::redb::internals::allocator::Allocator;
 use crate::backends::redb::internals::reclaim::{GRACE, MEASURE_INTERVAL};
 use crate::backends::redb::space::set_free_bytes;
 use crate::backends::redb::{RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles};
-use crate::contract::{Maintenance as _, Queries as _, Storage};
+use crate::contract::{Maintenance as _, Queries as _};
 use crate::types::command::{self};
 use crate::types::damage::ScrubCursor;
 use crate::types::disk_usage::{DiskPressure, Reclaimed};
