@@ -15,7 +15,7 @@ use turmoil::net::TcpListener;
 use weir_cluster::{
     DeliveryOptions, Network, Node, NodeOptions, Platform, Probe, RepairOptions, StorageKind, Threads, TierOptions,
 };
-use weir_http::{FrontEnd, Settings, ShutdownSignal};
+use weir_http::{FrontEnd, Services, Settings, ShutdownSignal};
 use weir_journal::Journal;
 use weir_subscription::Transport;
 
@@ -212,8 +212,14 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
     };
     let (_trigger, shutdown) = ShutdownSignal::new();
     node.probe().delay_subscription_commands(crate::window::delay);
-    let front_end = FrontEnd::new(node.streams(), node.clock(), settings, shutdown);
-    let front_end = front_end.with_subscriptions(node.subscriptions());
+    let services = Services {
+        streams: node.streams(),
+        subscriptions: Some(node.subscriptions()),
+        token_lease: None,
+        clock: node.clock(),
+        shutdown,
+    };
+    let front_end = FrontEnd::new(services, settings);
     trace::line(&format!("n{} is open", machine.number));
     Ok(tokio::select! {
         failure = node.failed() => match node.wants_restart() {

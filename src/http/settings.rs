@@ -6,8 +6,10 @@ use thiserror::Error;
 use weir_protocol::name::STREAM_ROOT;
 
 use crate::request::public_url::PublicUrl;
+use crate::request::roots::Roots;
 use crate::response::caching::CacheControl;
 use crate::response::cors::Cors;
+use crate::response::reference::Compat;
 
 /// The front end's settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,9 +20,12 @@ pub struct Settings {
     pub max_inflight_body_bytes: u64,
     /// Memory for all unsent responses, in bytes. The fuller it is, the smaller the chunks in which they are read.
     pub max_inflight_answer_bytes: u64,
-    /// The most stored bytes in one catch-up response. A larger single message is sent whole. See also
-    /// [`crate::ResponseLimit`].
+    /// The most stored bytes in one catch-up response. A larger single message is sent whole.
     pub max_read_bytes: u64,
+    /// Whether a catch-up response may be longer than that.
+    pub response_limit: ResponseLimit,
+    /// Which other server the responses to reads imitate.
+    pub compat: Compat,
     /// How long a long-poll waits for data before its 204.
     pub long_poll_timeout: Duration,
     /// The longest SSE response. The client then reconnects (protocol section 5.8 advises 60 s).
@@ -40,6 +45,12 @@ pub struct Settings {
     pub public_url: String,
     /// Whether this server itself speaks HTTPS.
     pub is_encrypted: bool,
+    /// The paths that have a `__ds` of their own.
+    pub roots: Roots,
+    /// The console's address, if the page at `/` may link to it. Anybody can read that page.
+    pub console_url: Option<String>,
+    /// The admin port sends no CORS headers, and leaves its requests out of the metrics, which describe the clients' load.
+    pub is_admin_port: bool,
 }
 
 impl Default for Settings {
@@ -49,6 +60,8 @@ impl Default for Settings {
             max_inflight_body_bytes: 512 * 1024 * 1024,
             max_inflight_answer_bytes: 512 * 1024 * 1024,
             max_read_bytes: 4 * 1024 * 1024,
+            response_limit: ResponseLimit::Fixed,
+            compat: Compat::Off,
             long_poll_timeout: Duration::from_secs(20),
             sse_max_duration: Duration::from_secs(60),
             sse_keep_alive: Duration::from_secs(15),
@@ -57,16 +70,17 @@ impl Default for Settings {
             cache_control: CacheControl::default(),
             public_url: String::new(),
             is_encrypted: false,
+            roots: Roots::default(),
+            console_url: None,
+            is_admin_port: false,
         }
     }
 }
 
 /// How long a catch-up response may be.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResponseLimit {
     /// At most [`crate::Settings::max_read_bytes`].
-    #[default]
     Fixed,
     /// Beyond that size, up to 64 MiB and 100,000 JSON messages. Unlimited with [`crate::Compat::Reference`].
     Auto,

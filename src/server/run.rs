@@ -16,7 +16,7 @@ use weir_budget::Governor;
 use weir_cluster::{
     DeliveryOptions, Node, NodeOptions, OpenError, OwnSettings, Platform, SharedSettings, StorageKind, Supervisor,
 };
-use weir_http::{ConnectionLimits, Drain, FrontEnd, Observer, STALL_TIMEOUT, ShutdownSignal, Trigger};
+use weir_http::{ConnectionLimits, Drain, FrontEnd, Observer, STALL_TIMEOUT, Services, ShutdownSignal, Trigger};
 use weir_tls::{ClientsTls, ServerFiles, TlsError};
 use weir_webhook::{Poster, SystemResolver};
 
@@ -389,19 +389,6 @@ impl<'a> Process<'a> {
         }
     }
 
-    /// Adds what the front ends of both ports have in common.
-    fn configure_front_end(&self, node: &Node, front_end: FrontEnd, logins: Option<weir_http::Logins>) -> FrontEnd {
-        let mut front_end = front_end.with_subscriptions(node.subscriptions());
-        front_end = front_end.with_roots(self.config.roots());
-        if let Some(logins) = logins {
-            front_end = front_end.with_logins(logins);
-        }
-        if let Some(lease) = self.logins.as_deref().and_then(Logins::token_lease) {
-            front_end = front_end.with_token_lease(lease);
-        }
-        front_end
-    }
-
     fn serve_clients(
         &self,
         node: &Node,
@@ -417,20 +404,24 @@ impl<'a> Process<'a> {
             cause,
         })?;
         let (trigger, shutdown) = ShutdownSignal::new();
-        // One limiter and one set of budgets for both ports, so that a client cannot double its share.
-        let logins = logins::for_clients(self.logins.as_deref(), config.limits());
-        let front_end = FrontEnd::new(node.streams(), node.clock(), config.http(), shutdown.clone());
-        let on_admin_port = front_end.sibling(config.admin_http(client_url));
-        self.readiness
-            .serve_streams(self.configure_front_end(node, on_admin_port, logins.clone()));
-        Supervisor::default().spawn("refusals", (node.admin(), front_end.clone()), admin::refusals::publish);
-        let mut front_end = self
-            .configure_front_end(node, front_end, logins)
-            .with_reads(config.response_limit(), config.compat);
-        let is_local = client.ip().is_loopback() && admin.ip().is_loopback();
-        if is_local && config.http().base_url().is_none() {
-            front_end = front_end.with_console_url(format!("{}://{admin}/", config.scheme()));
+        let services = Services {
+            streams: node.streams(),
+            subscriptions: Some(node.subscriptions()),
+            token_lease: self.logins.as_deref().and_then(Logins::token_lease),
+            clock: node.clock(),
+            shutdown: shutdown.clone(),
+        };
+        let mut settings = config.http();
+        if client.ip().is_loopback() && admin.ip().is_loopback() && settings.base_url().is_none() {
+            settings.console_url = Some(format!("{}://{admin}/", config.scheme()));
         }
+        let mut front_end = FrontEnd::new(services, settings);
+        if let Some(logins) = logins::for_clients(self.logins.as_deref(), config.limits()) {
+            front_end = front_end.with_logins(logins);
+        }
+        self.readiness
+            .serve_streams(front_end.sibling(config.admin_http(client_url)));
+        Supervisor::default().spawn("refusals", (node.admin(), front_end.clone()), admin::refusals::publish);
         let limits = ConnectionLimits {
             max_connections: self.max_connections,
             header_timeout: config.header_timeout,

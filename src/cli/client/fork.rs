@@ -3,6 +3,7 @@
 use clap::Args;
 use reqwest::Method;
 use weir_protocol::headers;
+use weir_protocol::name::STREAM_ROOT;
 
 use crate::client::create::{self, LifetimeArgs, RetentionArgs};
 use crate::client::error::ClientError;
@@ -35,7 +36,7 @@ pub(crate) struct ForkArgs {
 }
 
 pub(crate) async fn run(client: &ApiClient, args: &ForkArgs) -> Result<(), ClientError> {
-    let source = format!("{}/{}", weir_http::STREAM_ROOT, args.source.to_url_path());
+    let source = format!("{}/{}", STREAM_ROOT, args.source.to_url_path());
     let request = args.retention.apply(client.stream(Method::PUT, &args.name));
     let mut request = args.lifetime.apply(request).header(headers::STREAM_FORKED_FROM, source);
     if let Some(typed) = args.offset.as_ref().filter(|offset| *offset != "now") {

@@ -9,6 +9,7 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 use weir_auth::secret::{Redacted, Secret};
 use weir_protocol::import::IMPORT_ROOT;
+use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::{Offset, StreamName, headers};
 use weir_server::text::{self, Place};
 use weir_subscription::Root;
@@ -208,7 +209,7 @@ impl ApiClient {
     }
 
     fn subscription_below(&self, root: &str, method: Method, parts: &[&str]) -> RequestBuilder {
-        let mut url = self.resource(&format!("{}/{root}__ds/subscriptions", weir_http::STREAM_ROOT));
+        let mut url = self.resource(&format!("{}/{root}__ds/subscriptions", STREAM_ROOT));
         // An HTTP address always has segments.
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.extend(parts);
@@ -226,12 +227,12 @@ impl ApiClient {
     fn stream_url(&self, name: &StreamName) -> Url {
         // Below a root, a plain `__ds` would address its subscriptions instead.
         let path = name.to_url_path().replace("/__ds", "/%5F_ds");
-        self.resource(&format!("{}/{path}", weir_http::STREAM_ROOT))
+        self.resource(&format!("{}/{path}", STREAM_ROOT))
     }
 
     /// The stream that a request is for, if any.
     fn stream_of(&self, url: &Url) -> Option<StreamName> {
-        let (_, path) = url.path().split_once(weir_http::STREAM_ROOT)?;
+        let (_, path) = url.path().split_once(STREAM_ROOT)?;
         StreamName::from_url_path(path.strip_prefix('/')?).ok()
     }
 
@@ -456,9 +457,9 @@ pub(crate) fn server_address(written: &str) -> Result<Url, ClientError> {
         return Err(refused(""));
     }
     let path = base.path().trim_end_matches('/').to_owned();
-    if let Some(above) = path.strip_suffix(weir_http::STREAM_ROOT) {
+    if let Some(above) = path.strip_suffix(STREAM_ROOT) {
         base.set_path(above);
-    } else if path.contains(&format!("{}/", weir_http::STREAM_ROOT)) {
+    } else if path.contains(&format!("{}/", STREAM_ROOT)) {
         return Err(refused("; it is a stream's URL"));
     }
     Ok(base)

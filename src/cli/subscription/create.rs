@@ -6,7 +6,7 @@ use clap::Args;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use weir_auth::secret::Redacted;
-use weir_http::STREAM_ROOT;
+use weir_protocol::name::STREAM_ROOT;
 use weir_server::config;
 use weir_server::exit::Exit;
 use weir_subscription::{Headers, Root};

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use weir_auth::link;
 use weir_auth::secret::Redacted;
 use weir_auth::token::{self, SecretHash};
+use weir_protocol::name::STREAM_ROOT;
 use weir_server::config;
 use weir_server::exit::Exit;
 
@@ -58,7 +59,7 @@ pub(super) async fn run(admin: &AdminArgs, args: &LinkArgs, json: bool) -> Resul
     let server = without_login(server_address(server)?);
     let sign = |expires_at| {
         let signed = link::sign(name, &SecretHash::of(token), stream.as_str(), expires_at);
-        let root = format!("{}{}", server.path().trim_end_matches('/'), weir_http::STREAM_ROOT);
+        let root = format!("{}{}", server.path().trim_end_matches('/'), STREAM_ROOT);
         let mut url = server.clone();
         url.set_path(&format!("{root}/{}", stream.to_url_path()));
         url.set_query(Some(&format!("{}={signed}", link::PARAMETER)));

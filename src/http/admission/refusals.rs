@@ -23,7 +23,6 @@ const MAX_REFUSED_CLIENTS: usize = 1024;
 
 /// A client that a node has refused lately, for one reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Refused {
     /// The client, such as `token backend`, `subject ada` or `address 192.0.2.1`.
     pub client: String,

@@ -20,7 +20,6 @@ pub struct TrustedProxies(Arc<[IpNet]>);
 
 /// An entry that cannot be a trusted proxy.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum TrustedProxiesError {
     /// It is neither an address nor a network.
     #[error("'{0}' is neither an IP address nor a network such as 10.0.0.0/8")]

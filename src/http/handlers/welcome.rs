@@ -6,7 +6,7 @@ use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use crate::state::App;
 
 pub(crate) fn handle(app: &App) -> Response {
-    let console = match app.console_url.get() {
+    let console = match &app.settings.console_url {
         Some(url) => {
             let url = url.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
             format!(r#"at <a href="{url}">{url}</a>"#)

@@ -30,7 +30,6 @@ pub(crate) use record::{ItemLog, note_operation};
 
 /// What is recorded of the requests to one port.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct Observer {
     /// The port's name in logs and spans.
     pub port: &'static str,

@@ -13,7 +13,6 @@ pub struct Roots(Vec<StreamName>);
 
 /// Why a list of [`Roots`] is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum RootsError {
     /// A root is not a valid stream name.
     #[error(transparent)]

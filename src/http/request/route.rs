@@ -81,10 +81,10 @@ pub(crate) enum Access<'a> {
 }
 
 impl Route {
-    pub(crate) fn of(request: &Parts, roots: Option<&Roots>) -> Self {
+    pub(crate) fn of(request: &Parts, roots: &Roots) -> Self {
         let path = request.uri.path();
         let name = path.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
-        if let Some((root, path)) = roots.zip(name).and_then(|(roots, name)| roots.control_path(name)) {
+        if let Some((root, path)) = name.and_then(|name| roots.control_path(name)) {
             return Self::Control(Resource::parse(path), Some(root));
         }
         match name {
@@ -112,10 +112,10 @@ impl Route {
         }
     }
 
-    fn of_import(request: &Parts, roots: Option<&Roots>) -> Option<Self> {
+    fn of_import(request: &Parts, roots: &Roots) -> Option<Self> {
         let name = request.uri.path().strip_prefix(IMPORT_ROOT)?.strip_prefix('/')?;
         // No request could reach a stream with the name of a control path.
-        if reserved::has(name) || roots.is_some_and(|roots| roots.control_path(name).is_some()) {
+        if reserved::has(name) || roots.control_path(name).is_some() {
             return Some(Self::InvalidName(NameError::Reserved));
         }
         Some(match request.method {

@@ -11,7 +11,6 @@ use weir_protocol::{ContentType, ReadResult, Run};
 /// Which other server to imitate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Compat {
     /// None: readers receive the bytes that were written.
     #[default]

@@ -24,7 +24,7 @@ pub(super) async fn pass(front_end: &FrontEnd, call: &mut Call) -> Response {
     let request = &call.parts;
     let operation = call.operation;
     let started = Instant::now();
-    let is_client_port = common.on_admin_port.get().is_none();
+    let is_client_port = !common.settings.is_admin_port;
     let pending = is_client_port.then(|| common.request_metrics.begin(operation, started));
     let is_head = request.method == Method::HEAD;
     let is_http_1 = request.version < Version::HTTP_2;

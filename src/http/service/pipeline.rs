@@ -195,7 +195,7 @@ impl FrontEnd {
                 let _ = wait.await;
             }
         }
-        if let Some(lease) = self.common.token_lease.get() {
+        if let Some(lease) = &self.common.token_lease {
             lease.check(session.login()).await.map_err(refuse)?;
         }
         app.restrict_to(session);
@@ -203,7 +203,7 @@ impl FrontEnd {
     }
 
     async fn confirm_failed_login(&self, logins: &Logins, request: &Parts) -> Result<(), StreamFault> {
-        let Some(lease) = self.common.token_lease.get() else {
+        let Some(lease) = &self.common.token_lease else {
             return Ok(());
         };
         let logs_in = || login::authenticate(&logins.policies, &*self.common.clock, request).is_ok();

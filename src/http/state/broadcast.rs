@@ -282,14 +282,14 @@ impl Broadcaster {
 
     async fn send(&mut self, batch: &SharedRead) -> Result<(), Stop> {
         // After a gap in the lease, each client has to confirm its own login.
-        let lease = self.app.token_lease.get();
+        let lease = self.app.token_lease.as_ref();
         if lease.is_some_and(|lease| !lease.has_held_since(self.started)) {
             return Err(Stop);
         }
         let from = self.position;
         let end = batch.event_end();
         let up_to_date = batch.result.at_tail && self.tail <= end;
-        let compat = self.app.compat();
+        let compat = self.app.settings.compat;
         let chunk_with = |cursor| {
             let control = Control {
                 stream_next_offset: end,

@@ -16,8 +16,8 @@ mod text;
 
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use http::request::Parts;
@@ -39,10 +39,8 @@ use crate::authentication::token_lease::TokenLease;
 use crate::connection::shutdown::ShutdownSignal;
 use crate::observe::metrics::RequestMetrics;
 use crate::request::public_url::{PublicUrl, absolute_url};
-use crate::request::roots::Roots;
 use crate::response::cors::Cors;
-use crate::response::reference::Compat;
-use crate::settings::{ResponseLimit, Settings};
+use crate::settings::Settings;
 
 /// The state of one request: its client, the streams that its login may access, and the state shared by all requests.
 #[derive(Clone)]
@@ -54,21 +52,26 @@ pub(crate) struct App {
     common: Arc<Common>,
 }
 
+/// What a node provides for its front ends.
+pub struct Services {
+    /// All streams, whatever the login.
+    pub streams: Arc<dyn StreamApi>,
+    /// All subscriptions, whatever the login. Without them, the control paths respond with 501.
+    pub subscriptions: Option<Arc<dyn SubscriptionApi>>,
+    /// Simple tokens and their links are honoured only while it holds. Without one, they may be stale for any time.
+    pub token_lease: Option<TokenLease>,
+    /// The time of day.
+    pub clock: Arc<dyn Clock>,
+    /// Ends live reads.
+    pub shutdown: ShutdownSignal,
+}
+
 /// State shared by all requests of one front end.
 pub(crate) struct Common {
-    /// All streams, whatever the login.
+    /// Private, so that a handler reaches both only through [`App`], with its login.
     all_streams: Arc<dyn StreamApi>,
-    /// All subscriptions, whatever the login. Unset where they are not served.
-    all_subscriptions: OnceLock<Arc<dyn SubscriptionApi>>,
-    /// Unset if simple tokens may be stale for any time.
-    pub(crate) token_lease: OnceLock<TokenLease>,
-    /// Set on the admin port, which has no CORS and is not counted in the request metrics.
-    pub(crate) on_admin_port: OnceLock<()>,
-    /// The address of the console, if the welcome page may link to it.
-    pub(crate) console_url: OnceLock<String>,
-    /// Unset if none is declared.
-    pub(crate) roots: OnceLock<Roots>,
-    read_settings: OnceLock<(ResponseLimit, Compat)>,
+    all_subscriptions: Option<Arc<dyn SubscriptionApi>>,
+    pub(crate) token_lease: Option<TokenLease>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) settings: Settings,
     pub(crate) shutdown: ShutdownSignal,
@@ -139,7 +142,7 @@ impl App {
 
     /// The subscriptions that the request's login may access. `None` where they are not served.
     pub(crate) fn subscriptions(&self) -> Option<Arc<dyn SubscriptionApi>> {
-        let subscriptions = Arc::clone(self.all_subscriptions.get()?);
+        let subscriptions = self.all_subscriptions.clone()?;
         Some(match &self.guard {
             None => subscriptions,
             Some(Guard { session, .. }) => Arc::new(SubscriptionGuard {
@@ -201,7 +204,7 @@ impl App {
     /// was read: the process may have been paused at any point before.
     pub(crate) async fn confirm_login(&self) -> Result<(), StreamFault> {
         let Some(session) = self.session() else { return Ok(()) };
-        if let Some(lease) = self.token_lease.get() {
+        if let Some(lease) = &self.token_lease {
             lease.check(session.login()).await?;
         }
         session.check()
@@ -276,26 +279,16 @@ impl App {
 }
 
 impl Common {
-    pub(crate) fn new(
-        streams: Arc<dyn StreamApi>,
-        clock: Arc<dyn Clock>,
-        settings: Settings,
-        shutdown: ShutdownSignal,
-        gate: Arc<Gate>,
-    ) -> Arc<Self> {
+    pub(crate) fn new(services: Services, settings: Settings, gate: Arc<Gate>) -> Arc<Self> {
         Arc::new(Self {
-            read_cache: ReadCache::new(Arc::clone(&streams), Arc::clone(&gate.responses)),
+            read_cache: ReadCache::new(Arc::clone(&services.streams), Arc::clone(&gate.responses)),
             subscriber_groups: SubscriberGroups::new(),
-            all_streams: streams,
-            all_subscriptions: OnceLock::new(),
+            all_streams: services.streams,
+            all_subscriptions: services.subscriptions,
+            token_lease: services.token_lease,
+            clock: services.clock,
+            shutdown: services.shutdown,
             damaged_streams: DamagedStreams::new(),
-            on_admin_port: OnceLock::new(),
-            console_url: OnceLock::new(),
-            roots: OnceLock::new(),
-            read_settings: OnceLock::new(),
-            token_lease: OnceLock::new(),
-            clock,
-            shutdown,
             request_metrics: RequestMetrics::default(),
             gate,
             // [`Settings::validate`] has refused invalid values.
@@ -307,31 +300,16 @@ impl Common {
         })
     }
 
-    /// The state of another front end with the same streams and gate.
+    /// The state of another front end with the same services and gate.
     pub(crate) fn sibling(&self, settings: Settings) -> Arc<Self> {
-        let streams = Arc::clone(&self.all_streams);
-        let gate = Arc::clone(&self.gate);
-        Self::new(streams, Arc::clone(&self.clock), settings, self.shutdown.clone(), gate)
-    }
-
-    /// Sets how reads are served. Only the first call has an effect.
-    pub(crate) fn serve_reads(&self, limit: ResponseLimit, compat: Compat) {
-        let _ = self.read_settings.set((limit, compat));
-    }
-
-    pub(crate) fn response_limit(&self) -> ResponseLimit {
-        let (limit, _) = self.read_settings.get().copied().unwrap_or_default();
-        limit
-    }
-
-    pub(crate) fn compat(&self) -> Compat {
-        let (_, compat) = self.read_settings.get().copied().unwrap_or_default();
-        compat
-    }
-
-    /// Serves these subscriptions. Only the first call has an effect.
-    pub(crate) fn serve_subscriptions(&self, subscriptions: Arc<dyn SubscriptionApi>) {
-        let _ = self.all_subscriptions.set(subscriptions);
+        let services = Services {
+            streams: Arc::clone(&self.all_streams),
+            subscriptions: self.all_subscriptions.clone(),
+            token_lease: self.token_lease.clone(),
+            clock: Arc::clone(&self.clock),
+            shutdown: self.shutdown.clone(),
+        };
+        Self::new(services, settings, Arc::clone(&self.gate))
     }
 
     /// The absolute URL of a path as the request's client sees it.

@@ -9,19 +9,12 @@ use weir_auth::{Limiter, Limits};
 use weir_http::{Logins, Settings};
 
 use crate::logins::{bearer, policy};
-use crate::logins_of_subscriptions::Fake;
 use crate::support::{Answer, Front, fed};
 
 const SUBSCRIPTIONS: &str = "/v1/stream/__ds/subscriptions";
 
-fn open(settings: Settings) -> Front {
-    let mut front = Front::with(settings);
-    front.front_end = front.front_end.with_subscriptions(Arc::new(Fake));
-    front
-}
-
 fn limited(limits: Limits) -> Front {
-    let mut front = open(Settings::default());
+    let mut front = Front::with_subscriptions(Settings::default());
     let policies = watch::channel(Arc::new(policy(&["all:a", "all:a"]))).1;
     front.front_end = front.front_end.with_logins(Logins {
         policies,
@@ -66,7 +59,7 @@ async fn unauthenticated_request_refused_before_body() {
         assert_eq!(send_head(&guarded, path, "Bearer forged").await.status, 401);
         assert_eq!(send_head(&guarded, path, &bearer(0)).await.status, 403);
     }
-    for front in [guarded, open(Settings::default())] {
+    for front in [guarded, Front::with_subscriptions(Settings::default())] {
         for path in ["a/ack", "a/callback", "a/release"] {
             let refused = send_head(&front, path, "Bearer forged").await;
             assert_eq!(refused.status, 401);
@@ -135,7 +128,7 @@ async fn workers_are_rate_limited_by_owner() {
 
 #[tokio::test]
 async fn unsent_lists_count_against_memory_budget() {
-    let front = open(Settings {
+    let front = Front::with_subscriptions(Settings {
         max_inflight_answer_bytes: 40_000,
         max_read_bytes: 1000,
         ..Settings::default()
@@ -151,7 +144,7 @@ async fn unsent_lists_count_against_memory_budget() {
 
 #[tokio::test]
 async fn slash_in_id_gets_hint() {
-    let refused = open(Settings::default())
+    let refused = Front::with_subscriptions(Settings::default())
         .get(&format!("{SUBSCRIPTIONS}/acme/audit"))
         .await;
     assert!(refused.status == 404 && refused.text().contains("%2F"), "{refused:?}");

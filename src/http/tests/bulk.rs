@@ -13,6 +13,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep};
 use weir_auth::{Limiter, Limits};
 use weir_http::{Logins, Settings};
+use weir_protocol::{ContentType, Create, Lifetime, Payload, StreamFault, StreamName};
 
 use crate::logins::{bearer, guarded, policy};
 use crate::support::{Answer, Front, fed};
@@ -215,8 +216,20 @@ async fn items_hold_memory_until_their_client_leaves() {
 
 #[tokio::test]
 async fn control_paths_are_no_streams() {
-    let mut front = with_streams(Front::new(), &["acme/__ds/s"]).await;
-    front.front_end = front.front_end.with_roots("acme".parse().unwrap());
+    let front = Front::with(Settings {
+        roots: "acme".parse().unwrap(),
+        ..Settings::default()
+    });
+    let name = StreamName::new("acme/__ds/s").unwrap();
+    let create = Create {
+        content_type: Some(ContentType::parse("text/plain").unwrap()),
+        lifetime: Lifetime::Forever,
+        payload: Payload::empty(),
+        closed: false,
+        fork: None,
+    };
+    // A stream from before the root was declared.
+    front.fake.create_stream(&name, create).unwrap();
     let response = send(&front, json!([text("acme/__ds/s", "a"), text("__ds/s", "a")])).await;
     assert_eq!(statuses(&response.body), [(0, 400), (1, 400)]);
     assert_eq!(response.text().matches("invalid-name").count(), 2);
@@ -288,7 +301,7 @@ async fn items_and_malformed_requests_count_against_byte_limit() {
 #[tokio::test]
 async fn unavailable_item_closes_connection() {
     let front = with_streams(Front::new(), &["s"]).await;
-    *front.fake.next_append.lock() = Some(weir_protocol::StreamFault::OutcomeUnknown.into());
+    *front.fake.next_append.lock() = Some(StreamFault::OutcomeUnknown.into());
     for (status, connection) in [(503, "close"), (204, "")] {
         let response = send(&front, json!([text("s", "a")])).await;
         assert_eq!(statuses(&response.body), [(0, status)]);

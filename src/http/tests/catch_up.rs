@@ -6,7 +6,7 @@ use axum::body::Body;
 use http::{Request, Version};
 use http_body_util::BodyExt as _;
 use tower::ServiceExt as _;
-use weir_http::{Compat, Settings};
+use weir_http::{Compat, ResponseLimit, Settings};
 use weir_protocol::{Offset, ReadFailure, StreamFault};
 
 use crate::logins::{bearer, guarded};
@@ -26,7 +26,7 @@ async fn fill(front: &Front, messages: usize, bytes: usize) {
 #[tokio::test]
 async fn response_excludes_later_appends() {
     for live in ["false", "long-poll"] {
-        let front = Front::new().long(Compat::Off);
+        let front = Front::long(Compat::Off);
         let messages: Vec<_> = (0..600).map(|number| format!("\"{number:10000}\"")).collect();
         let all = format!("[{}]", messages.join(","));
         front.create("s", JSON, &all).await;
@@ -46,8 +46,8 @@ async fn response_excludes_later_appends() {
 async fn response_ends_at_last_message_within_limit() {
     for (front, mib) in [
         (Front::new(), 3),
-        (Front::new().long(Compat::Off), 63),
-        (Front::new().long(Compat::Reference), 66),
+        (Front::long(Compat::Off), 63),
+        (Front::long(Compat::Reference), 66),
     ] {
         fill(&front, 22, 3 * MIB).await;
         front.close("s").await;
@@ -63,9 +63,9 @@ async fn json_messages_are_counted_only_beyond_max_read_bytes() {
     for (max_read_bytes, messages) in [(1000, 100_000), (210_001, 105_000)] {
         let front = Front::with(Settings {
             max_read_bytes,
+            response_limit: ResponseLimit::Auto,
             ..Settings::default()
-        })
-        .long(Compat::Off);
+        });
         front.create("s", JSON, &format!("[{}1]", "1,".repeat(110_000))).await;
         let response = front.get(&path("s")).await;
         assert_eq!(

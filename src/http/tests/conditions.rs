@@ -1,10 +1,8 @@
 //! Conditions on writes: enforced or refused.
 
-use std::sync::Arc;
-
 use serde_json::Value;
+use weir_http::Settings;
 
-use crate::logins_of_subscriptions::Fake;
 use crate::support::{Front, path};
 
 const TEXT: (&str, &str) = ("content-type", "text/plain");
@@ -74,8 +72,7 @@ async fn append_and_delete_can_require_existing_stream() {
 
 #[tokio::test]
 async fn subscriptions_support_same_conditions() {
-    let mut front = Front::new();
-    front.front_end = front.front_end.with_subscriptions(Arc::new(Fake));
+    let front = Front::with_subscriptions(Settings::default());
     let body = r#"{"type": "pull-wake", "pattern": "a/*", "wake_stream": "w", "streams": ["x"]}"#;
     let send = async |method: &str, rest: &str, name: &str, value: &str| {
         let path = format!("/v1/stream/__ds/subscriptions/{rest}");

@@ -195,7 +195,7 @@ fn injected<E>(slot: &Mutex<Option<E>>) -> Result<(), E> {
 }
 
 impl Fake {
-    fn create_stream(&self, name: &StreamName, create: Create) -> Result<Created, CreateFailure> {
+    pub(crate) fn create_stream(&self, name: &StreamName, create: Create) -> Result<Created, CreateFailure> {
         *self.last_create.lock() = Some(create.clone());
         injected(&self.next_create)?;
         let mut entries = self.entries.lock();

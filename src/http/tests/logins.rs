@@ -44,10 +44,14 @@ pub(crate) fn bearer(number: usize) -> String {
 
 /// Adds logins to a front end with streams.
 pub(crate) async fn guarded(grants: &[&str], streams: &[&str]) -> (Front, watch::Sender<Arc<Policy>>) {
-    let mut front = Front::new();
+    let front = Front::new();
     for name in streams {
         front.create(name, "text/plain", "text").await;
     }
+    guard(front, grants)
+}
+
+pub(crate) fn guard(mut front: Front, grants: &[&str]) -> (Front, watch::Sender<Arc<Policy>>) {
     let (sender, policies) = watch::channel(Arc::new(policy(grants)));
     front.front_end = front.front_end.with_logins(Logins {
         policies,
@@ -436,10 +440,7 @@ async fn failed_logins_count_per_address() {
 
 #[tokio::test]
 async fn refusal_includes_reason() {
-    let (mut front, _policy) = guarded(&["all:a/*"], &[]).await;
-    front.front_end = front
-        .front_end
-        .with_subscriptions(Arc::new(crate::logins_of_subscriptions::Fake));
+    let (front, _policy) = guard(Front::with_subscriptions(Settings::default()), &["all:a/*"]);
     for target in ["/v1/stream/a/b", "/v1/stream/__ds/subscriptions/a"] {
         for (authorization, status, error, reason) in [
             ("Basic eDp5", 401, "invalid_token", "Authorization: Bearer"),

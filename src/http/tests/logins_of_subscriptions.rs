@@ -1,11 +1,10 @@
 //! Logins on the paths of subscriptions.
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
 use serde_json::{Value, json};
 use weir_auth::Right;
 use weir_budget::{Client, Held};
+use weir_http::Settings;
 use weir_protocol::{StreamName, Timestamp};
 use weir_subscription::api::SubscriptionApi;
 use weir_subscription::{
@@ -13,7 +12,7 @@ use weir_subscription::{
     Subscription, SubscriptionFailure, Update,
 };
 
-use crate::logins::{bearer, guarded};
+use crate::logins::{bearer, guard};
 use crate::support::{Answer, Front};
 
 /// Has a subscription for every id that is asked for but `none`, and lists three.
@@ -165,10 +164,8 @@ impl SubscriptionApi for Fake {
     }
 }
 
-async fn front(grants: &[&str]) -> Front {
-    let (mut front, _policy) = guarded(grants, &[]).await;
-    front.front_end = front.front_end.with_subscriptions(Arc::new(Fake));
-    front
+fn front(grants: &[&str]) -> Front {
+    guard(Front::with_subscriptions(Settings::default()), grants).0
 }
 
 async fn send(front: &Front, method: &str, rest: &str, authorization: &str, body: &Value) -> Answer {
@@ -238,7 +235,7 @@ async fn every_subscription_operation_needs_matching_rights() {
     logins.extend(Right::ALL.map(others));
     logins.push(vec![Right::Subscribe, Right::Read, Right::Append]);
     let grants: Vec<String> = logins.iter().map(|rights| words(rights)).collect();
-    let front = front(&grants.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    let front = front(&grants.iter().map(String::as_str).collect::<Vec<_>>());
     // All that any of the requests needs.
     let body = json!({
         "type": "pull-wake", "pattern": "a/*", "wake_stream": "w", "streams": ["x"],
@@ -280,7 +277,7 @@ async fn every_subscription_operation_needs_matching_rights() {
 
 #[tokio::test]
 async fn subscription_covers_only_streams_owner_may_read() {
-    let front = front(&["all:chat"]).await;
+    let front = front(&["all:chat"]);
     let create = async |id: &str, more: Value| {
         let mut body = json!({"type": "pull-wake", "wake_stream": "chat/wakes"});
         body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -316,7 +313,7 @@ async fn subscription_covers_only_streams_owner_may_read() {
 #[tokio::test]
 async fn update_needs_rights_on_links_that_description_leaves_out() {
     for (grant, status) in [("read:b/other", 403), ("read:b/second", 200)] {
-        let front = front(&[&format!("subscribe:many,read:a,{grant}")]).await;
+        let front = front(&[&format!("subscribe:many,read:a,{grant}")]);
         let body = json!({"pending_only": true});
         let updated = send(&front, "POST", "subscriptions/many/update", &bearer(0), &body).await;
         assert_eq!(updated.status, status, "{grant}");
@@ -325,7 +322,7 @@ async fn update_needs_rights_on_links_that_description_leaves_out() {
 
 #[tokio::test]
 async fn list_shows_only_permitted_subscriptions() {
-    let front = front(&["subscribe:a", "subscribe:/", "subscribe:b"]).await;
+    let front = front(&["subscribe:a", "subscribe:/", "subscribe:b"]);
     for (number, query, ids, more) in [
         (0, "", "a a/1", false),
         (0, "?limit=1", "a", true),
@@ -366,7 +363,7 @@ async fn list_shows_only_permitted_subscriptions() {
 
 #[tokio::test]
 async fn webhook_receivers_get_scheme_used_by_client() {
-    let (front, authorization) = (front(&["all:/"]).await, bearer(0));
+    let (front, authorization) = (front(&["all:/"]), bearer(0));
     let body = r#"{"type":"webhook","pattern":"*","webhook":{"url":"https://hooks.example/"}}"#;
     for (forwarded, scheme) in [("https", "https"), ("HTTPS, http", "https"), ("ftp", "http")] {
         let headers = [

@@ -1,7 +1,7 @@
 //! Paging through random streams under random limits, against a list of their messages: each arrives once.
 
 use fastrand::Rng;
-use weir_http::{Compat, Settings};
+use weir_http::{ResponseLimit, Settings};
 
 use crate::support::{Answer, Events, Front, offset, path, seeded};
 
@@ -21,15 +21,16 @@ struct Case {
 impl Case {
     async fn random(rng: &mut Rng) -> Self {
         let server_bytes = rng.usize(16 << 10..64 << 10);
-        let mut front = Front::with(Settings {
+        let (response_limit, mut max_bytes) = if rng.bool() {
+            (ResponseLimit::Auto, usize::MAX)
+        } else {
+            (ResponseLimit::Fixed, server_bytes)
+        };
+        let front = Front::with(Settings {
             max_read_bytes: server_bytes as u64,
+            response_limit,
             ..Settings::default()
         });
-        let mut max_bytes = server_bytes;
-        if rng.bool() {
-            front = front.long(Compat::Off);
-            max_bytes = usize::MAX;
-        }
         let mut query = String::new();
         if rng.bool() {
             let client_bytes = rng.choice([1, 50, 5000, 100_000]).unwrap();
@@ -160,9 +161,10 @@ async fn backward_paging_beyond_json_message_limit() {
     const MESSAGES: usize = 130_000;
     let settings = Settings {
         max_read_bytes: 64 << 10,
+        response_limit: ResponseLimit::Auto,
         ..Settings::default()
     };
-    let front = Front::with(settings).long(Compat::Off);
+    let front = Front::with(settings);
     front
         .create("s", JSON, &format!("[{}1]", "1,".repeat(MESSAGES - 1)))
         .await;

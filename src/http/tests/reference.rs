@@ -32,7 +32,7 @@ async fn state_events_get_offset_and_keep_other_bytes() {
     ];
     for (written, read) in stamped.into_iter().chain(unchanged.map(|message| (message, message))) {
         let get = async |compat, content_type| {
-            let front = Front::new().long(compat);
+            let front = Front::long(compat);
             front.create("s", content_type, &format!("[{written}]")).await;
             front.get(&path("s")).await
         };

@@ -11,10 +11,11 @@ use http_body_util::BodyExt as _;
 use metrics_util::debugging::{DebugValue, Snapshotter};
 use tokio::sync::mpsc;
 use tower::ServiceExt as _;
-use weir_http::{Compat, FrontEnd, ResponseLimit, Settings, ShutdownSignal, Trigger};
+use weir_http::{Compat, FrontEnd, ResponseLimit, Services, Settings, ShutdownSignal, Trigger};
 use weir_protocol::sse::Parser;
 
 use crate::fake::{Fake, StoppedClock};
+use crate::logins_of_subscriptions;
 
 /// A front end over the fake.
 pub(crate) struct Front {
@@ -40,24 +41,41 @@ impl Front {
     }
 
     pub(crate) fn with(settings: Settings) -> Self {
-        settings.validate().unwrap();
-        let fake = Arc::new(Fake::default());
-        let (trigger, shutdown) = ShutdownSignal::new();
-        let streams = Arc::<Fake>::clone(&fake);
-        let front_end = FrontEnd::new(streams, Arc::new(StoppedClock), settings, shutdown.clone());
-        Self {
-            fake,
-            front_end,
-            shutdown,
-            trigger,
-        }
+        Self::serving(settings, |_| {})
     }
 
     /// Serves reads as a server without `max_read_bytes` does.
-    pub(crate) fn long(self, compat: Compat) -> Self {
+    pub(crate) fn long(compat: Compat) -> Self {
+        Self::with(Settings {
+            response_limit: ResponseLimit::Auto,
+            compat,
+            ..Settings::default()
+        })
+    }
+
+    pub(crate) fn with_subscriptions(settings: Settings) -> Self {
+        let subscriptions = Arc::new(logins_of_subscriptions::Fake);
+        Self::serving(settings, |services| services.subscriptions = Some(subscriptions))
+    }
+
+    /// Has only streams, and what `add` adds.
+    pub(crate) fn serving(settings: Settings, add: impl FnOnce(&mut Services)) -> Self {
+        settings.validate().unwrap();
+        let fake = Arc::new(Fake::default());
+        let (trigger, shutdown) = ShutdownSignal::new();
+        let mut services = Services {
+            streams: Arc::<Fake>::clone(&fake),
+            subscriptions: None,
+            token_lease: None,
+            clock: Arc::new(StoppedClock),
+            shutdown: shutdown.clone(),
+        };
+        add(&mut services);
         Self {
-            front_end: self.front_end.with_reads(ResponseLimit::Auto, compat),
-            ..self
+            fake,
+            front_end: FrontEnd::new(services, settings),
+            shutdown,
+            trigger,
         }
     }
 

@@ -100,7 +100,7 @@ async fn every_mode_reports_end_of_previous_page() {
 
 #[tokio::test]
 async fn multi_chunk_tail_excludes_later_messages() {
-    let front = Front::new().long(Compat::Off);
+    let front = Front::long(Compat::Off);
     front.create("s", "text/plain", "").await;
     for _ in 0..4 {
         front.append("s", "text/plain", &"x".repeat(700_000)).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use weir_auth::Policy;
-use weir_http::{FrontEnd, Logins, TokenLease};
+use weir_http::{FrontEnd, Logins, Settings, TokenLease};
 
 use crate::broadcast::subscribe_as;
 use crate::logins::{bearer, policy};
@@ -17,14 +17,16 @@ const TERM: Duration = Duration::from_secs(3600);
 
 /// A front end without logins, one with logins over the same streams, and its policy.
 async fn leased(lease: &TokenLease) -> (Front, FrontEnd, watch::Sender<Arc<Policy>>) {
-    let front = Front::new();
+    let front = Front::serving(Settings::default(), |services| {
+        services.token_lease = Some(lease.clone())
+    });
     front.create("s", "text/plain", "").await;
     let (sender, policies) = watch::channel(Arc::new(policy(&["read:s", "read:s"])));
     let guarded = front.front_end.clone().with_logins(Logins {
         policies,
         limiter: None,
     });
-    (front, guarded.with_token_lease(lease.clone()), sender)
+    (front, guarded, sender)
 }
 
 /// A paused node receives new data first, and the revocation of token 0 after it.

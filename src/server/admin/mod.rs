@@ -106,7 +106,7 @@ impl Readiness {
 
     /// Makes the client API available.
     pub(crate) fn serve_streams(&self, front_end: FrontEnd) {
-        self.front_end.get_or_init(|| front_end.on_admin_port());
+        self.front_end.get_or_init(|| front_end);
     }
 
     /// How many nodes the configuration lists.

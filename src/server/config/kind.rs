@@ -11,6 +11,7 @@ use weir_auth::Grants;
 use weir_auth::jwt::GrantTemplate;
 use weir_bucket::BucketUrl;
 use weir_cluster::meta::{Address, Zone};
+use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::time::format_duration;
 
 use crate::config::{directory, log_filter, units};
@@ -202,7 +203,7 @@ impl Kind {
                     return None;
                 }
                 // People copy the stream root from the URLs that clients use, but the server appends it itself.
-                let base = value.trim_end_matches('/').strip_suffix(weir_http::STREAM_ROOT);
+                let base = value.trim_end_matches('/').strip_suffix(STREAM_ROOT);
                 Some(base.unwrap_or(value).to_owned())
             }
             Self::Proxies => {

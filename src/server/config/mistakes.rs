@@ -5,8 +5,9 @@ use std::path::Path;
 use weir_auth::jwt::GrantTemplate;
 use weir_auth::secret::{HIDDEN, is_given_for_path};
 use weir_auth::{Grant, Grants};
-use weir_http::{Roots, STREAM_ROOT, TrustedProxies};
+use weir_http::{Roots, TrustedProxies};
 use weir_protocol::input;
+use weir_protocol::name::STREAM_ROOT;
 
 use crate::config::kind::{Kind, items};
 use crate::config::units;

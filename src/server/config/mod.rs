@@ -320,6 +320,11 @@ impl Config {
                 0 => weir_http::Settings::default().max_read_bytes,
                 bytes => bytes,
             },
+            response_limit: match self.max_read_bytes {
+                0 => weir_http::ResponseLimit::Auto,
+                _ => weir_http::ResponseLimit::Fixed,
+            },
+            compat: self.compat,
             long_poll_timeout: self.long_poll_timeout,
             sse_max_duration: self.sse_max_duration,
             sse_keep_alive: self.sse_keep_alive,
@@ -328,6 +333,9 @@ impl Config {
             cache_control: self.cache_control,
             public_url: self.public_url.clone(),
             is_encrypted: self.tls_cert.is_some(),
+            roots: self.roots(),
+            console_url: None,
+            is_admin_port: false,
         }
     }
 
@@ -335,7 +343,10 @@ impl Config {
     /// to `client_url`.
     pub(crate) fn admin_http(&self, client_url: String) -> weir_http::Settings {
         weir_http::Settings {
+            response_limit: weir_http::ResponseLimit::Fixed,
+            compat: weir_http::Compat::Off,
             public_url: client_url,
+            is_admin_port: true,
             ..self.http()
         }
     }
@@ -345,14 +356,6 @@ impl Config {
         match self.public_url.trim_end_matches('/') {
             "" => format!("{}://{}", self.scheme(), advertised.client),
             url => url.to_owned(),
-        }
-    }
-
-    /// How long catch-up responses may be.
-    pub(crate) fn response_limit(&self) -> weir_http::ResponseLimit {
-        match self.max_read_bytes {
-            0 => weir_http::ResponseLimit::Auto,
-            _ => weir_http::ResponseLimit::Fixed,
         }
     }
 

@@ -55,7 +55,11 @@ impl Layers<'_> {
 #[test]
 fn defaults_match_front_end() {
     let config = Config::new(&defaults()).unwrap();
-    assert_eq!(config.http(), weir_http::Settings::default());
+    let http = weir_http::Settings {
+        response_limit: weir_http::ResponseLimit::Auto,
+        ..weir_http::Settings::default()
+    };
+    assert_eq!(config.http(), http);
     assert_eq!(config.listen.to_string(), "127.0.0.1:4437");
     assert_eq!(config.admin_listen.to_string(), "127.0.0.1:4439");
     assert_eq!(config.data_dir, PathBuf::from("./weir-data"));

@@ -8,9 +8,9 @@ use std::time::Duration;
 use clap::Args;
 use reqwest::header::CACHE_CONTROL;
 use reqwest::{Method, RequestBuilder, Url};
-use weir_http::STREAM_ROOT;
 use weir_protocol::StreamName;
 use weir_protocol::name::NameError;
+use weir_protocol::name::STREAM_ROOT;
 use weir_server::exit::Exit;
 use weir_server::text;
 

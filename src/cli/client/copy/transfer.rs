@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use reqwest::{Method, Url};
 use serde_json::json;
 use tokio::time::sleep;
-use weir_http::STREAM_ROOT;
+use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::{Offset, StreamName, headers};
 use weir_server::exit::Exit;
 

@@ -16,7 +16,7 @@ use crate::response::problem::Problem;
 ///
 /// # Errors
 /// If the query is invalid, or the subscriptions cannot be read.
-pub async fn render_page<T: Send + 'static>(
+pub async fn list_subscriptions<T: Send + 'static>(
     client: &Client,
     subscriptions: &dyn SubscriptionApi,
     root: Option<&Root>,

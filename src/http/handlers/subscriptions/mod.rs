@@ -109,7 +109,7 @@ impl Call<'_> {
             (Resource::Keys, &Method::GET) => Ok(self.keys().await?),
             (Resource::List, &Method::GET) => {
                 let respond = |page| response(StatusCode::OK, &page);
-                Ok(list::render_page(
+                Ok(list::list_subscriptions(
                     &self.app.client,
                     self.subscriptions,
                     self.root,

@@ -148,7 +148,7 @@ fn parse_source(app: &App, fork: &StreamName, text: &str) -> Result<StreamName, 
     let below_root = text.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
     let invalid =
         |cause: &dyn std::fmt::Display| Problem::new(Code::InvalidFork, format!("Stream-Forked-From: {cause}"));
-    let root_of = |name: &StreamName| app.roots.get()?.of(name.as_str());
+    let root_of = |name: &StreamName| app.settings.roots.of(name.as_str());
     let full_name = below_root.or_else(|| text.strip_prefix(STREAM_ALIAS));
     let source = match (full_name, root_of(fork)) {
         (Some(full_name), _) => StreamName::from_url_path(full_name),

@@ -174,7 +174,7 @@ fn to_call(common: &Common, operation: Operation, item: Item) -> Call {
 }
 
 fn route_of(common: &Common, item: &Parts) -> Route {
-    match Route::of(item, common.roots.get()) {
+    match Route::of(item, &common.settings.roots) {
         route @ (Route::Append | Route::Head) => route,
         // The name is a control path of a tenant's root.
         _ => Route::InvalidName(NameError::Reserved),

@@ -34,7 +34,7 @@ pub(crate) fn buffered(result: &ReadResult, pieces: Vec<Bytes>) -> Body {
 
 /// The messages of a read, which hold `permit` until they are sent.
 pub(crate) async fn pieces(app: &App, result: &ReadResult, mut permit: ResponsePermit) -> Vec<Bytes> {
-    let compat = app.compat();
+    let compat = app.settings.compat;
     let mut pieces;
     if compat.rewrites(&result.content_type) {
         let cost = Cost::parsing(result.stored_bytes() as usize);
@@ -87,7 +87,7 @@ pub(super) fn streamed(
         pulled.map(|piece| piece.map(|piece| (piece, sender)))
     });
     let body = Body::from_stream(pieces);
-    if app.compat().rewrites(&first.content_type) {
+    if app.settings.compat.rewrites(&first.content_type) {
         body
     } else {
         chunks::sized(body, length)

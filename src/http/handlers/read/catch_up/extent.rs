@@ -28,7 +28,7 @@ pub(crate) struct Limits {
 
 impl Limits {
     pub(crate) fn of(app: &App, request: &ReadRequest, content_type: &ContentType) -> Self {
-        let (max_bytes, max_messages) = match (app.response_limit(), app.compat()) {
+        let (max_bytes, max_messages) = match (app.settings.response_limit, app.settings.compat) {
             (ResponseLimit::Fixed, _) => (app.settings.max_read_bytes, None),
             (ResponseLimit::Auto, Compat::Off) if content_type.is_json() => {
                 (AUTO_RESPONSE_BYTES, Some(AUTO_RESPONSE_MESSAGES))

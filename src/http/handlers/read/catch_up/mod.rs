@@ -81,7 +81,14 @@ pub(crate) async fn respond(
         ),
         None => buffered(&first, pieces),
     };
-    let mut response = response::data(app.compat(), described, request.range, caching, &parts.headers, body);
+    let mut response = response::data(
+        app.settings.compat,
+        described,
+        request.range,
+        caching,
+        &parts.headers,
+        body,
+    );
     response::describe(response.headers_mut(), &first);
     request.set_start(response.headers_mut(), first.start);
     Ok(response)

@@ -223,7 +223,14 @@ async fn shared_data(
     let permit = ResponsePermit::forced(&app.client, &app.gate.responses, &parts.extensions, 0);
     let pieces = catch_up::pieces(app, &result, permit).await;
     let body = || catch_up::buffered(&result, pieces);
-    let mut response = response::data(app.compat(), &result, request.range, caching, &parts.headers, body);
+    let mut response = response::data(
+        app.settings.compat,
+        &result,
+        request.range,
+        caching,
+        &parts.headers,
+        body,
+    );
     response::describe(response.headers_mut(), &stream);
     request.set_start(response.headers_mut(), result.start);
     Ok(with_cursor(app, request, response))

@@ -352,16 +352,19 @@ impl Subscriber {
         let control = self.control(at_tail, is_regular_end);
         if batch.is_large() {
             let app = &self.app;
-            let prepared = Arc::clone(&batch).prepare_event(&app.client, &app.gate.responses, control, app.compat());
+            let prepared =
+                Arc::clone(&batch).prepare_event(&app.client, &app.gate.responses, control, app.settings.compat);
             Box::pin(prepared).await;
         }
         if batch.is_event_empty() {
             self.outbox.push_back(control.event_alone().into());
         } else if !batch.can_share_event(&self.app.gate.responses) {
-            self.large_event = Some(LargeEvent::new(Arc::clone(&batch).event_steps(self.app.compat())));
+            self.large_event = Some(LargeEvent::new(
+                Arc::clone(&batch).event_steps(self.app.settings.compat),
+            ));
             self.outbox.push_back(control.event().into());
         } else {
-            let (mut event, own_control) = batch.event(control, self.app.compat());
+            let (mut event, own_control) = batch.event(control, self.app.settings.compat);
             if batch.is_large() {
                 // Counts as unsent until the socket has taken it. Its memory is reserved already.
                 ResponsePermit::forced(&self.app.client, &self.app.gate.responses, &self.extensions, 0)
