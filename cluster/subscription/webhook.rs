@@ -39,7 +39,7 @@ impl Service {
     pub(super) async fn check_url(&self, url: Option<&str>) -> Result<(), SubscriptionFailure> {
         match (url, &self.delivery.transport) {
             (None, _) => Ok(()),
-            (Some(url), Some(transport)) => Ok(transport.check_for(&self.client, url).await?),
+            (Some(url), Some(transport)) => Ok(transport.check(&self.client, url).await?),
             (Some(_), None) => {
                 Err(Refusal::new(Code::WebhookUrlRejected, "this server does not support webhooks").into())
             }
@@ -166,7 +166,7 @@ impl Service {
             return Attempt::NotSent("this node does not send webhooks".to_owned());
         };
         let headers = subscription.config.webhook_headers.clone().unwrap_or_default();
-        let mut response = transport.post_for(&self.client, webhook, &headers);
+        let mut response = transport.post(&self.client, webhook, &headers);
         let began = Instant::now();
         loop {
             match timeout(SLOW_WEBHOOK_CHECK_INTERVAL, &mut response).await {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use weir_budget::Client;
 use weir_cluster::Node;
 use weir_protocol::{Consistency, WriteOptions};
-use weir_subscription::{Code, Config, Refusal, Transport, Webhook};
+use weir_subscription::{Code, Config, Headers, Refusal, Transport, Webhook};
 use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, create_json, pull, write};
@@ -158,16 +158,16 @@ struct Receiver(AtomicUsize);
 
 #[async_trait]
 impl Transport for Receiver {
-    async fn check(&self, _url: &str) -> Result<(), Refusal> {
+    async fn check(&self, _: &Client, _url: &str) -> Result<(), Refusal> {
         Ok(())
     }
 
-    async fn post(&self, webhook: Webhook) -> Result<Vec<u8>, String> {
+    async fn post(&self, _: &Client, webhook: Webhook, _: &Headers) -> (u32, Result<Vec<u8>, String>) {
         if webhook.url.contains("slow") {
             std::future::pending::<()>().await;
         }
         self.0.fetch_add(1, Ordering::Relaxed);
-        Ok(br#"{"done":true}"#.to_vec())
+        (0, Ok(br#"{"done":true}"#.to_vec()))
     }
 }
 

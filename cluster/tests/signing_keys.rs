@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use weir_budget::Client;
 use weir_cluster::{Node, SystemClock};
 use weir_protocol::{Clock, Timestamp, WriteOptions};
-use weir_subscription::{Config, Refusal, Transport, Webhook};
+use weir_subscription::{Config, Headers, Refusal, Transport, Webhook};
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{append, create_text, name, places, replicas_are_equal, until_led};
@@ -39,14 +39,14 @@ struct Receiver(Mutex<Vec<String>>);
 
 #[async_trait]
 impl Transport for Receiver {
-    async fn check(&self, _url: &str) -> Result<(), Refusal> {
+    async fn check(&self, _: &Client, _url: &str) -> Result<(), Refusal> {
         Ok(())
     }
 
-    async fn post(&self, webhook: Webhook) -> Result<Vec<u8>, String> {
+    async fn post(&self, _: &Client, webhook: Webhook, _: &Headers) -> (u32, Result<Vec<u8>, String>) {
         let key = webhook.signature.split(',').find_map(|part| part.strip_prefix("kid="));
         self.0.lock().push(key.unwrap().to_owned());
-        Ok(br#"{"done":true}"#.to_vec())
+        (0, Ok(br#"{"done":true}"#.to_vec()))
     }
 }
 

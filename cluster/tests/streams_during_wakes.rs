@@ -7,7 +7,7 @@ use serde_json::Value;
 use weir_budget::Client;
 use weir_cluster::Node;
 use weir_protocol::{Consistency, Offset, Precondition, WriteOptions};
-use weir_subscription::{Acknowledgement, Code, Config, Refusal, Transport, Webhook};
+use weir_subscription::{Acknowledgement, Code, Config, Headers, Refusal, Transport, Webhook};
 use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
@@ -18,16 +18,16 @@ struct Reader;
 
 #[async_trait]
 impl Transport for Reader {
-    async fn check(&self, _url: &str) -> Result<(), Refusal> {
+    async fn check(&self, _: &Client, _url: &str) -> Result<(), Refusal> {
         Ok(())
     }
 
-    async fn post(&self, webhook: Webhook) -> Result<Vec<u8>, String> {
+    async fn post(&self, _: &Client, webhook: Webhook, _: &Headers) -> (u32, Result<Vec<u8>, String>) {
         let body: Value = serde_json::from_slice(&webhook.body).unwrap();
         let mut streams = body["streams"].as_array().unwrap().iter();
         match streams.any(|stream| stream["has_pending"] == true && stream["path"] == "in/a") {
-            true => Err("in/a was not found".to_owned()),
-            false => Ok(br#"{"done":true}"#.to_vec()),
+            true => (0, Err("in/a was not found".to_owned())),
+            false => (0, Ok(br#"{"done":true}"#.to_vec())),
         }
     }
 }

@@ -11,8 +11,8 @@ use weir_budget::Client;
 use weir_cluster::{Node, StorageKind};
 use weir_protocol::{Consistency, ContentType, Create, Offset, Payload, Precondition, WriteOptions};
 use weir_subscription::{
-    Acknowledgement, Action, Claimed, Code, Config, Linked, ListOptions, Refusal, Subscription, SubscriptionFailure,
-    Transport, Webhook,
+    Acknowledgement, Action, Claimed, Code, Config, Headers, Linked, ListOptions, Refusal, Subscription,
+    SubscriptionFailure, Transport, Webhook,
 };
 use weir_test_kit::wait::eventually_async;
 
@@ -167,11 +167,11 @@ struct Receiver(Mutex<Vec<Value>>);
 
 #[async_trait]
 impl Transport for Receiver {
-    async fn check(&self, _url: &str) -> Result<(), Refusal> {
+    async fn check(&self, _: &Client, _url: &str) -> Result<(), Refusal> {
         Ok(())
     }
 
-    async fn post(&self, webhook: Webhook) -> Result<Vec<u8>, String> {
+    async fn post(&self, _: &Client, webhook: Webhook, _: &Headers) -> (u32, Result<Vec<u8>, String>) {
         let mut posts = self.0.lock();
         posts.push(serde_json::from_slice(&webhook.body).unwrap());
         // The first attempt of each wake fails.
@@ -180,8 +180,8 @@ impl Transport for Receiver {
             .filter(|post| post["wake_id"] == posts[posts.len() - 1]["wake_id"])
             .count()
         {
-            1 => Err("busy".to_owned()),
-            _ => Ok(br#"{"done":true}"#.to_vec()),
+            1 => (0, Err("busy".to_owned())),
+            _ => (0, Ok(br#"{"done":true}"#.to_vec())),
         }
     }
 }

@@ -9,8 +9,9 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 use turmoil::net::{TcpListener, TcpStream};
+use weir_budget::Client;
 use weir_jepsen::workload::{Load, receive};
-use weir_subscription::{Refusal, Transport, Webhook};
+use weir_subscription::{Headers, Refusal, Transport, Webhook};
 
 use crate::network::Traced;
 use crate::world::CLIENTS;
@@ -52,18 +53,18 @@ impl Poster {
 
 #[async_trait]
 impl Transport for Poster {
-    async fn check(&self, _url: &str) -> Result<(), Refusal> {
+    async fn check(&self, _: &Client, _url: &str) -> Result<(), Refusal> {
         Ok(())
     }
 
-    async fn post(&self, webhook: Webhook) -> Result<Vec<u8>, String> {
+    async fn post(&self, _: &Client, webhook: Webhook, _: &Headers) -> (u32, Result<Vec<u8>, String>) {
         let limit = webhook.timeout;
         match timeout(limit, exchange(webhook)).await {
             Ok(response) => {
                 self.answered.store(response.is_ok(), Ordering::Relaxed);
-                response
+                (0, response)
             }
-            Err(_) => Err(format!("no response within {limit:?}")),
+            Err(_) => (0, Err(format!("no response within {limit:?}"))),
         }
     }
 }

@@ -494,11 +494,8 @@ fn clients_tls(config: &Config) -> Result<Option<ClientsTls>, TlsError> {
 /// The client that posts webhooks.
 fn poster(config: &Config, mode: Mode) -> Result<Poster, RunError> {
     let networks = config.webhook_networks(mode);
-    let resolver = Arc::new(SystemResolver);
-    let poster = match &config.webhook_ca_file {
-        Some(path) => Poster::trusting(networks, resolver, weir_tls::read_authorities(path)?),
-        None => Poster::new(networks, resolver),
-    };
+    let extra = config.webhook_ca_file.as_deref().map(weir_tls::read_authorities);
+    let poster = Poster::new(networks, Arc::new(SystemResolver), extra.transpose()?);
     poster.map_err(|cause| RunError::Setup(cause.to_string()))
 }
 

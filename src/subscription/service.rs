@@ -66,35 +66,10 @@ pub struct Webhook {
 /// Posts webhooks.
 #[async_trait]
 pub trait Transport: Send + Sync + 'static {
-    /// Validates a subscription's webhook URL.
-    async fn check(&self, url: &str) -> Result<(), Refusal>;
+    /// Validates a subscription's webhook URL. A look-up of its host counts for `client`.
+    async fn check(&self, client: &Client, url: &str) -> Result<(), Refusal>;
 
-    /// Posts a webhook, and returns the body of a 2xx response.
-    ///
-    /// # Errors
-    /// A human-readable reason for the failure.
-    async fn post(&self, webhook: Webhook) -> Result<Vec<u8>, String>;
-
-    /// Like [`Transport::post`], and also returns the response's status, or 0 without a response.
-    async fn post_for_status(&self, webhook: Webhook) -> (u32, Result<Vec<u8>, String>) {
-        (0, self.post(webhook).await)
-    }
-
-    /// As [`Transport::post_for_status`], with the subscription's own headers.
-    async fn post_with_headers(&self, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
-        if !headers.is_empty() {
-            return (0, Err("this transport cannot send headers".to_owned()));
-        }
-        self.post_for_status(webhook).await
-    }
-
-    /// Internal: as [`Transport::check`], with the client for which a look-up of the host counts.
-    async fn check_for(&self, _client: &Client, url: &str) -> Result<(), Refusal> {
-        self.check(url).await
-    }
-
-    /// Internal: as [`Transport::post_with_headers`], with the client for which a look-up of the host counts.
-    async fn post_for(&self, _client: &Client, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
-        self.post_with_headers(webhook, headers).await
-    }
+    /// Posts a webhook with the subscription's own headers. Returns the response's status, or 0 without a response, and the body
+    /// of a 2xx response or else a human-readable reason for the failure.
+    async fn post(&self, client: &Client, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>);
 }

@@ -42,26 +42,21 @@ pub struct Poster {
 }
 
 impl Poster {
-    /// Creates a poster that only reaches `networks`. Reads the system's CAs once.
+    /// Creates a poster that only reaches `networks`. It trusts the `extra` CAs and the system's, which it reads once.
     ///
     /// # Errors
     /// If the HTTPS client cannot be set up.
-    pub fn new(networks: Networks, resolver: Arc<dyn Resolver>) -> Result<Self, rustls::Error> {
-        Self::trusting(networks, resolver, RootCertStore::empty())
-    }
-
-    /// Like [`Poster::new`], and also trusts the `extra` CAs.
-    pub fn trusting(
+    pub fn new(
         networks: Networks,
         resolver: Arc<dyn Resolver>,
-        extra: RootCertStore,
+        extra: Option<RootCertStore>,
     ) -> Result<Self, rustls::Error> {
         let resolver = CheckedResolver {
             resolver,
             networks,
             senders: Arc::default(),
         };
-        let connector = Connector::new(resolver.clone(), tls(extra)?);
+        let connector = Connector::new(resolver.clone(), tls(extra.unwrap_or_else(RootCertStore::empty))?);
         let client = HttpClient::builder(TokioExecutor::new())
             .http1_max_buf_size(MAX_HEAD_BYTES)
             .pool_timer(TokioTimer::new())
@@ -170,11 +165,7 @@ fn tls(mut roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
 
 #[async_trait]
 impl Transport for Poster {
-    async fn check(&self, url: &str) -> Result<(), Refusal> {
-        self.check_for(Client::node(), url).await
-    }
-
-    async fn check_for(&self, client: &Client, url: &str) -> Result<(), Refusal> {
+    async fn check(&self, client: &Client, url: &str) -> Result<(), Refusal> {
         let target = Target::parse(url, self.resolver.networks)?;
         if !target.has_name() {
             return Ok(());
@@ -185,20 +176,7 @@ impl Transport for Poster {
             .map_err(|why| Refusal::new(Code::WebhookUrlRejected, why))
     }
 
-    async fn post(&self, webhook: Webhook) -> Result<Vec<u8>, String> {
-        let (_, result) = self.post_for_status(webhook).await;
-        result
-    }
-
-    async fn post_for_status(&self, webhook: Webhook) -> (u32, Result<Vec<u8>, String>) {
-        self.post_with_headers(webhook, &Headers::default()).await
-    }
-
-    async fn post_with_headers(&self, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
-        self.post_for(Client::node(), webhook, headers).await
-    }
-
-    async fn post_for(&self, client: &Client, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
+    async fn post(&self, client: &Client, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
         let timeout = webhook.timeout;
         let mut status = 0;
         let tasks = Tasks::default();
@@ -228,14 +206,14 @@ mod tests {
 
     #[async_trait]
     impl Resolver for Fixed {
-        async fn resolve(&self, _: &str) -> io::Result<Vec<IpAddr>> {
+        async fn resolve(&self, _: &Client, _: &str) -> io::Result<Vec<IpAddr>> {
             Ok(self.0.clone())
         }
     }
 
     fn poster(addresses: &[&str]) -> Poster {
         let addresses = addresses.iter().map(|text| text.parse().unwrap()).collect();
-        Poster::new(Networks::Loopback, Arc::new(Fixed(addresses))).unwrap()
+        Poster::new(Networks::Loopback, Arc::new(Fixed(addresses)), None).unwrap()
     }
 
     /// Sends one response, and returns the request.
@@ -264,11 +242,20 @@ mod tests {
         }
     }
 
+    /// Posts to an address, which needs no look-up.
+    async fn post(webhook: Webhook) -> Result<Vec<u8>, String> {
+        poster(&[]).post(Client::node(), webhook, &Headers::default()).await.1
+    }
+
     #[tokio::test]
     async fn post_sends_body_and_signature_and_returns_response() {
         let (port, request) = receiver("HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone").await;
         let response = poster(&["127.0.0.1"])
-            .post_for_status(webhook(format!("http://localhost:{port}/in")))
+            .post(
+                Client::node(),
+                webhook(format!("http://localhost:{port}/in")),
+                &Headers::default(),
+            )
             .await;
         assert_eq!(response, (200, Ok(b"done".to_vec())));
         let request = request.await.unwrap();
@@ -279,17 +266,14 @@ mod tests {
     #[tokio::test]
     async fn post_fails_on_redirect_or_no_response() {
         let (port, _request) = receiver("HTTP/1.1 302 Found\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n").await;
-        let failure = poster(&[])
-            .post(webhook(format!("http://127.0.0.1:{port}/")))
-            .await
-            .unwrap_err();
+        let failure = post(webhook(format!("http://127.0.0.1:{port}/"))).await.unwrap_err();
         assert!(failure.contains("302"), "{failure}");
         let (port, _request) = receiver("").await;
         let silent = Webhook {
             timeout: Duration::from_millis(500),
             ..webhook(format!("http://127.0.0.1:{port}/"))
         };
-        assert!(poster(&[]).post(silent).await.is_err());
+        assert!(post(silent).await.is_err());
     }
 
     /// Reads the socket's option, as its effect would take more than 30 s to show.
@@ -300,7 +284,7 @@ mod tests {
 
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
-        let _post = tokio::spawn(async { poster(&[]).post(webhook(url)).await });
+        let _post = tokio::spawn(post(webhook(url)));
         let (_connection, address) = listener.accept().await.unwrap();
 
         let process = pidfd_open(getpid(), PidfdFlags::empty()).unwrap();
@@ -318,11 +302,18 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let url = &format!("https://hooks.example.org:{}/in", listener.local_addr().unwrap().port());
-        assert_eq!(inwards.check(url).await.unwrap_err().code, Code::WebhookUrlRejected);
-        let failure = inwards.post(webhook(url.to_owned())).await.unwrap_err();
+        assert_eq!(
+            inwards.check(Client::node(), url).await.unwrap_err().code,
+            Code::WebhookUrlRejected
+        );
+        let failure = inwards
+            .post(Client::node(), webhook(url.to_owned()), &Headers::default())
+            .await
+            .1
+            .unwrap_err();
         assert!(failure.contains("may not reach"), "{failure}");
         assert_eq!(listener.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
-        assert!(poster(&["1.1.1.1"]).check(url).await.is_ok());
+        assert!(poster(&["1.1.1.1"]).check(Client::node(), url).await.is_ok());
     }
 
     #[tokio::test]
@@ -331,23 +322,17 @@ mod tests {
 
         #[async_trait]
         impl Resolver for NamesClient {
-            async fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-                self.resolve_for(Client::node(), host).await
-            }
-
-            async fn resolve_for(&self, client: &Client, _: &str) -> io::Result<Vec<IpAddr>> {
+            async fn resolve(&self, client: &Client, _: &str) -> io::Result<Vec<IpAddr>> {
                 Err(io::Error::other(client.name()))
             }
         }
 
-        let poster = Poster::new(Networks::Loopback, Arc::new(NamesClient)).unwrap();
+        let poster = Poster::new(Networks::Loopback, Arc::new(NamesClient), None).unwrap();
         let client = Client::named("a tenant");
         let url = "http://localhost/";
-        let refusal = poster.check_for(&client, url).await.unwrap_err();
+        let refusal = poster.check(&client, url).await.unwrap_err();
         assert!(refusal.message.contains("a tenant"), "{refusal}");
-        let (_, result) = poster
-            .post_for(&client, webhook(url.to_owned()), &Headers::default())
-            .await;
+        let (_, result) = poster.post(&client, webhook(url.to_owned()), &Headers::default()).await;
         assert!(result.unwrap_err().contains("a tenant"));
         assert_eq!(&poster.resolver.senders.latest("localhost"), Client::node());
     }
@@ -357,7 +342,7 @@ mod tests {
         for (sent, kept) in [(MAX_RESPONSE_BYTES, MAX_RESPONSE_BYTES), (MAX_RESPONSE_BYTES + 1, 0)] {
             let body = "x".repeat(sent);
             let (port, _request) = receiver(&format!("HTTP/1.1 200 OK\r\ncontent-length: {sent}\r\n\r\n{body}")).await;
-            let response = poster(&[]).post(webhook(format!("http://127.0.0.1:{port}/"))).await;
+            let response = post(webhook(format!("http://127.0.0.1:{port}/"))).await;
             assert_eq!(response.unwrap().len(), kept);
         }
     }
@@ -366,7 +351,7 @@ mod tests {
     async fn oversized_response_head_fails_the_webhook() {
         for (bytes, is_accepted) in [(MAX_HEAD_BYTES - 100, true), (3 * MAX_HEAD_BYTES, false)] {
             let (port, _request) = receiver(&format!("HTTP/1.1 204 OK\r\nx: {}\r\n\r\n", "x".repeat(bytes))).await;
-            let response = poster(&[]).post(webhook(format!("http://127.0.0.1:{port}/"))).await;
+            let response = post(webhook(format!("http://127.0.0.1:{port}/"))).await;
             assert_eq!(response.is_ok(), is_accepted, "{response:?}");
         }
     }
@@ -380,12 +365,12 @@ mod tests {
                 body: vec![0; BYTES as usize],
                 ..webhook(format!("http://{}/", listener.local_addr().unwrap()))
             };
-            let post = tokio::spawn(async { poster(&[]).post(large).await });
+            let posting = tokio::spawn(post(large));
             let (mut socket, _) = listener.accept().await.unwrap();
             socket.read_u8().await.unwrap();
             socket.write_all(b"HTTP/1.1 204 OK\r\n\r\n").await.unwrap();
             if !reads_soon {
-                assert_eq!(post.await.unwrap(), Ok(Vec::new()));
+                assert_eq!(posting.await.unwrap(), Ok(Vec::new()));
             }
             let received = tokio::io::copy(&mut socket, &mut tokio::io::sink()).await.unwrap();
             assert_eq!(received > BYTES, reads_soon, "{received}");
@@ -398,7 +383,7 @@ mod tests {
         let mut headers = Headers::default();
         headers.insert("User-Agent", "mine").unwrap();
         let webhook = webhook(format!("http://127.0.0.1:{port}/"));
-        assert_eq!(poster(&[]).post_with_headers(webhook, &headers).await.0, 204);
+        assert_eq!(poster(&[]).post(Client::node(), webhook, &headers).await.0, 204);
         let request = request.await.unwrap();
         let agents: Vec<_> = request.lines().filter(|line| line.starts_with("user-agent")).collect();
         assert_eq!(agents, ["user-agent: mine"]);
@@ -410,7 +395,7 @@ mod tests {
         const CHILD: &str = "WEBHOOK_TEST_HAS_PROXY";
         if std::env::var_os(CHILD).is_some() {
             let (port, _request) = receiver("HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\ndirect").await;
-            let response = poster(&[]).post(webhook(format!("http://127.0.0.1:{port}/"))).await;
+            let response = post(webhook(format!("http://127.0.0.1:{port}/"))).await;
             assert_eq!(response, Ok(b"direct".to_vec()));
             return;
         }

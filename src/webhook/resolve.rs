@@ -27,14 +27,8 @@ static LOOKUPS: LazyLock<Arc<Pool>> = LazyLock::new(|| Pool::new(Kind::Lookups, 
 /// Resolves host names.
 #[async_trait]
 pub trait Resolver: Send + Sync + 'static {
-    /// All addresses of a host.
-    async fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>>;
-
-    /// Internal: the same, with the client for which the look-up counts.
-    #[doc(hidden)]
-    async fn resolve_for(&self, _client: &Client, host: &str) -> io::Result<Vec<IpAddr>> {
-        self.resolve(host).await
-    }
+    /// All addresses of a host. The look-up counts for `client`.
+    async fn resolve(&self, client: &Client, host: &str) -> io::Result<Vec<IpAddr>>;
 }
 
 /// The system's resolver.
@@ -43,11 +37,7 @@ pub struct SystemResolver;
 
 #[async_trait]
 impl Resolver for SystemResolver {
-    async fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        self.resolve_for(Client::node(), host).await
-    }
-
-    async fn resolve_for(&self, client: &Client, host: &str) -> io::Result<Vec<IpAddr>> {
+    async fn resolve(&self, client: &Client, host: &str) -> io::Result<Vec<IpAddr>> {
         let target = (host.to_owned(), 0);
         let addresses = look_up(client, move || target.to_socket_addrs()).await??;
         Ok(addresses.map(|address| address.ip()).collect())
@@ -77,7 +67,7 @@ impl CheckedResolver {
     /// The addresses of a target's host.
     pub(crate) async fn addresses(&self, client: &Client, target: &Target) -> Result<Vec<IpAddr>, String> {
         let host = target.url.host_str().unwrap_or_default();
-        let resolved = tokio::time::timeout(RESOLVE_TIMEOUT, self.resolver.resolve_for(client, host)).await;
+        let resolved = tokio::time::timeout(RESOLVE_TIMEOUT, self.resolver.resolve(client, host)).await;
         let addresses = match resolved {
             Ok(Ok(addresses)) => addresses,
             Ok(Err(error)) => return Err(format!("the host {host} was not found: {error}")),
