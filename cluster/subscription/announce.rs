@@ -44,7 +44,8 @@ impl Service {
         let name = subscription.config.wake_stream.as_deref().unwrap_or_default();
         let name = name_of(name).map_err(|_| AppendFailure::NotFound)?;
         let now = self.router().context().time.wall();
-        let event = Bytes::from(event(subscription, wake, now).to_string());
+        // Serialising a struct of plain fields to memory cannot fail.
+        let event = Bytes::from(serde_json::to_vec(&event(subscription, wake, now)).unwrap_or_default());
         let mut content_type = ContentType::parse("application/json").ok();
         let mut seq = u64::from(wake.deliveries);
         loop {

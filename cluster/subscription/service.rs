@@ -6,13 +6,13 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use serde_json::Value;
 use tokio::sync::watch;
 use weir_budget::{Client, Held};
 use weir_meta::MetaState;
 use weir_protocol::{Consistency, StreamName, Timestamp};
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::api::SubscriptionApi;
+use weir_subscription::json::PublicKey;
 use weir_subscription::{
     Acknowledgement, Action, Answer, Claimed, Code, Config, Created, ListOptions, MAX_ID_BYTES, Owner, Page, Pending,
     Refusal, Response, StreamPositions, Subscription, SubscriptionFailure, Transport, Update,
@@ -325,7 +325,7 @@ impl SubscriptionApi for Service {
         self.for_client(client).last_responses(id).await
     }
 
-    async fn keys(&self, client: &Client) -> Result<Vec<Value>, SubscriptionFailure> {
+    async fn keys(&self, client: &Client) -> Result<Vec<PublicKey>, SubscriptionFailure> {
         self.check("keys")?;
         let keys = self.for_client(client).current_secrets().await?.signing_keys();
         Ok(keys.iter().map(weir_subscription::SigningKey::public).collect())

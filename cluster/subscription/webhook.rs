@@ -3,10 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::Deserialize as _;
+use serde_json::{Map, Value};
 use tokio::time::{Instant, timeout};
 use weir_budget::{Cost, Held, Reservation};
 use weir_protocol::{Consistency, StreamFault};
 use weir_storage::features::subscriptions::{Queue, QueueEntry, Selection};
+use weir_subscription::json::WakeResponse;
 use weir_subscription::{
     Action, Code, Deliver, Delivery, Refusal, Subscription, SubscriptionFailure, Wake, WakeToken, Webhook, webhook_body,
 };
@@ -214,7 +217,8 @@ impl Service {
         let wake = wake.clone();
         let cost = Cost::listing(subscription.links.len());
         let signed = std::mem::take(subscription).compute(&self.client, cost, move |mut subscription| {
-            let mut body = webhook_body(&subscription, &wake, &token).to_string().into_bytes();
+            // Serialising plain structs to memory cannot fail.
+            let mut body = serde_json::to_vec(&webhook_body(&subscription, &wake, &token)).unwrap_or_default();
             body.shrink_to_fit();
             subscription.links.clear();
             subscription.config.streams.clear();
@@ -233,8 +237,12 @@ impl Service {
 
 /// Whether the receiver's response reports the work as done.
 fn delivery_of(response: &[u8]) -> Delivery {
-    let response: Option<serde_json::Value> = serde_json::from_slice(response).ok();
-    if response.is_some_and(|response| response["done"] == true) {
+    // The derived parser alone would also take an array of the fields' values.
+    let fields = serde_json::from_slice::<Map<String, Value>>(response);
+    if fields
+        .and_then(WakeResponse::deserialize)
+        .is_ok_and(|response| response.done)
+    {
         Delivery::Done
     } else {
         Delivery::Accepted

@@ -52,7 +52,7 @@ impl Transport for Receiver {
 
 async fn published(node: &Node) -> Vec<String> {
     let keys = node.subscriptions().keys(Client::node()).await.unwrap();
-    keys.iter().map(|key| key["kid"].as_str().unwrap().to_owned()).collect()
+    keys.into_iter().map(|key| key.kid).collect()
 }
 
 async fn all_publish(nodes: &[Node], expected: &[&String]) {

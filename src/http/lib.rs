@@ -6,6 +6,7 @@
 //!
 //! | layer | module | contents |
 //! |---|---|---|
+//! | 8 | `openapi` | the test that generates `openapi.json` from the types of requests and responses |
 //! | 8 | `parsers` | access to the parsers, for their properties |
 //! | 7 | `service` | the steps of every request, and bulk requests |
 //! | 6 | `handlers` | the operations |
@@ -34,6 +35,8 @@ mod authentication;
 mod connection;
 mod handlers;
 mod observe;
+#[cfg(test)]
+mod openapi;
 #[doc(hidden)]
 pub mod parsers;
 mod request;

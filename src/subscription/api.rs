@@ -1,10 +1,10 @@
 //! The trait between the front end and the cluster's subscriptions.
 
 use async_trait::async_trait;
-use serde_json::Value;
 use weir_budget::{Client, Held};
 use weir_protocol::{StreamName, Timestamp};
 
+use crate::json::PublicKey;
 use crate::{
     Acknowledgement, Answer, Claimed, Config, Created, ListOptions, Owner, Page, Pending, StreamPositions,
     Subscription, SubscriptionFailure, Update,
@@ -106,5 +106,5 @@ pub trait SubscriptionApi: Send + Sync {
     async fn answers(&self, client: &Client, id: &str) -> Result<Vec<Answer>, SubscriptionFailure>;
 
     /// The public keys of webhooks' signatures, as JWKs. The first is the one that signs.
-    async fn keys(&self, client: &Client) -> Result<Vec<Value>, SubscriptionFailure>;
+    async fn keys(&self, client: &Client) -> Result<Vec<PublicKey>, SubscriptionFailure>;
 }

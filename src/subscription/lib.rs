@@ -20,7 +20,8 @@
 //! | `signing` | the signature of webhooks, and the key set that verifies it |
 //! | `target` | which URLs may be called |
 //! | `root` | paths with a `__ds` of their own |
-//! | `render` | the JSON that clients and receivers get |
+//! | `json/` | the JSON that clients, workers and receivers send and get |
+//! | `render` | converts the state to that |
 //! | `api` | the trait `SubscriptionApi`, between the front end and the cluster |
 //! | `service` | the arguments and results of operations; the trait `Transport` |
 //! | `error` | refusals, with the protocol's codes |
@@ -41,6 +42,7 @@ mod duty;
 mod error;
 mod glob;
 mod headers;
+pub mod json;
 mod limits;
 mod render;
 mod request;

@@ -4,7 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::digest::{SHA256, digest};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
-use serde_json::{Value, json};
+
+use crate::json::PublicKey;
 
 /// An Ed25519 key.
 pub struct SigningKey {
@@ -42,11 +43,15 @@ impl SigningKey {
 
     /// The public half, as a JWK.
     #[must_use]
-    pub fn public(&self) -> Value {
-        json!({
-            "kty": "OKP", "crv": "Ed25519", "kid": self.id, "use": "sig", "alg": "EdDSA",
-            "x": BASE64.encode(self.pair.public_key()),
-        })
+    pub fn public(&self) -> PublicKey {
+        PublicKey {
+            alg: "EdDSA",
+            crv: "Ed25519",
+            kid: self.id.clone(),
+            kty: "OKP",
+            purpose: "sig",
+            x: BASE64.encode(self.pair.public_key()),
+        }
     }
 }
 
@@ -65,12 +70,12 @@ mod tests {
         ];
         let key = SigningKey::new(&seed).unwrap();
         let public = key.public();
-        assert_eq!(public["x"], "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo");
+        assert_eq!(public.x, "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo");
         // RFC 8037, appendix A.3.
         assert_eq!(key.id(), "ds_kPrK_qmxVWaYVA9wwBF6Iuo3vVzz7TxHCTwXBygrS4k");
         let header = key.header(12, b"{}");
         let signature = header.split_once("ed25519=").unwrap().1;
-        let public = BASE64.decode(public["x"].as_str().unwrap()).unwrap();
+        let public = BASE64.decode(public.x).unwrap();
         let signature = BASE64.decode(signature).unwrap();
         assert!(
             UnparsedPublicKey::new(&ED25519, public)

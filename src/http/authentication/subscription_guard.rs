@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::Value;
 use weir_auth::{Principal, Range, Right};
 use weir_budget::{Client, Held};
 use weir_protocol::{ListRequest, StreamFault, StreamName, Timestamp};
 use weir_subscription::api::SubscriptionApi;
+use weir_subscription::json::PublicKey;
 use weir_subscription::{
     Acknowledgement, Answer, Claimed, Config, Created, ListOptions, Owner, Page, Pending, Reach, StreamPositions,
     Subscription, SubscriptionFailure, Update,
@@ -259,7 +259,7 @@ impl SubscriptionApi for SubscriptionGuard {
     }
 
     /// The keys are public.
-    async fn keys(&self, client: &Client) -> Result<Vec<Value>, SubscriptionFailure> {
+    async fn keys(&self, client: &Client) -> Result<Vec<PublicKey>, SubscriptionFailure> {
         self.subscriptions.keys(client).await
     }
 }

@@ -18,12 +18,14 @@ pub(crate) const DEFAULT_LIST_LIMIT: usize = 100;
 pub(crate) const MAX_LIST_LIMIT: usize = 1000;
 
 #[derive(Serialize)]
-struct Page {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+pub(crate) struct Page {
     streams: Vec<Entry>,
+    /// With `delimiter`.
     #[serde(skip_serializing_if = "Option::is_none")]
     prefixes: Option<Vec<String>>,
     more: bool,
-    /// The `after` of the next page by last update.
+    /// With `order=updated` and `more`: the next `after`.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
 }
@@ -53,6 +55,7 @@ impl Page {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Stream"))]
 struct Entry {
     name: String,
     content_type: String,
@@ -60,11 +63,14 @@ struct Entry {
     closed: bool,
     total_bytes: u64,
     message_count: u64,
+    #[cfg_attr(test, schemars(extend("format" = "date-time")))]
     created_at: String,
+    #[cfg_attr(test, schemars(extend("format" = "date-time")))]
     updated_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_seconds: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(extend("format" = "date-time")))]
     expires_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     forked_from: Option<String>,

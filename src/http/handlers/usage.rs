@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use http::request::Parts;
-use serde_json::{Value, json};
+use serde::Serialize;
 use weir_budget::Cost;
 use weir_protocol::input;
 use weir_protocol::usage::PrefixUsage;
@@ -13,7 +13,30 @@ use crate::response::problem::{Code, Problem};
 use crate::state::App;
 
 /// How many of the largest prefixes a response has.
-const MAX_PREFIXES: usize = 1000;
+pub(crate) const MAX_PREFIXES: usize = 1000;
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Usage<'a> {
+    bytes: u64,
+    /// The quota of exactly this path.
+    max_bytes: Option<u64>,
+    max_streams: Option<u64>,
+    prefix: &'a str,
+    /// The prefixes a level below.
+    prefixes: Vec<Prefix>,
+    streams: u64,
+    /// `prefixes` is incomplete.
+    truncated: bool,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+struct Prefix {
+    bytes: u64,
+    prefix: String,
+    streams: u64,
+}
 
 pub(crate) async fn handle(app: &App, parts: &Parts) -> Result<Response, Problem> {
     let query = Query::of(&parts.uri);
@@ -36,15 +59,37 @@ fn render(path: &str, mut usage: PrefixUsage, limit: usize) -> Vec<u8> {
     usage.prefixes.sort_by_key(|(_, bytes, _)| std::cmp::Reverse(*bytes));
     usage.truncated |= usage.prefixes.len() > limit;
     usage.prefixes.truncate(limit);
-    let line = |(prefix, bytes, streams)| json!({ "prefix": prefix, "bytes": bytes, "streams": streams });
-    let document = json!({
-        "prefix": if path.is_empty() { "/" } else { path },
-        "bytes": usage.bytes,
-        "streams": usage.streams,
-        "max_bytes": usage.max_bytes,
-        "max_streams": usage.max_streams,
-        "prefixes": usage.prefixes.drain(..).map(line).collect::<Value>(),
-        "truncated": usage.truncated,
-    });
-    document.to_string().into_bytes()
+    let line = |(prefix, bytes, streams)| Prefix { bytes, prefix, streams };
+    let document = Usage {
+        bytes: usage.bytes,
+        max_bytes: usage.max_bytes,
+        max_streams: usage.max_streams,
+        prefix: if path.is_empty() { "/" } else { path },
+        prefixes: usage.prefixes.into_iter().map(line).collect(),
+        streams: usage.streams,
+        truncated: usage.truncated,
+    };
+    // Serialising plain structs to memory cannot fail.
+    serde_json::to_vec(&document).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn usage_lists_the_largest_prefixes_with_sorted_keys() {
+        let usage = PrefixUsage {
+            bytes: 7,
+            streams: 3,
+            max_streams: Some(9),
+            prefixes: vec![("a".to_owned(), 2, 1), ("b".to_owned(), 5, 2)],
+            ..PrefixUsage::default()
+        };
+        let expected = concat!(
+            r#"{"bytes":7,"max_bytes":null,"max_streams":9,"prefix":"/","#,
+            r#""prefixes":[{"bytes":5,"prefix":"b","streams":2}],"streams":3,"truncated":true}"#
+        );
+        assert_eq!(String::from_utf8(render("", usage, 1)).unwrap(), expected);
+    }
 }

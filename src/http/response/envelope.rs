@@ -3,7 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, StatusCode};
-use serde_json::Value;
+use serde::Serialize;
 use weir_protocol::StreamFault;
 use weir_subscription::{Code, Refusal, Root, SubscriptionFailure, refused};
 
@@ -106,8 +106,9 @@ impl IntoResponse for ControlError {
 }
 
 /// A JSON response that no cache may keep.
-pub(crate) fn response(status: StatusCode, body: &Value) -> Response {
-    let mut response = (status, body.to_string()).into_response();
+pub(crate) fn response(status: StatusCode, body: &impl Serialize) -> Response {
+    // Serialising plain structs to memory cannot fail.
+    let mut response = (status, serde_json::to_vec(body).unwrap_or_default()).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

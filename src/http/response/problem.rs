@@ -129,9 +129,11 @@ pub(crate) struct Problem {
     pub(crate) reason: Option<Reason>,
 }
 
-/// The response's body, with the fields in the order that is easiest to read.
+// The response's body, with the fields in the order that is easiest to read.
 #[derive(Serialize)]
-struct Document<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Problem"))]
+pub(crate) struct Document<'a> {
+    /// Stable: `urn:weir:problem:` and a code.
     r#type: String,
     title: &'static str,
     status: u16,

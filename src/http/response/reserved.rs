@@ -1,11 +1,10 @@
 //! The response below `__ds` where subscriptions are not served, and to stream names that would lie there.
 
-use axum::response::{IntoResponse, Response};
-use http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use http::{HeaderValue, StatusCode};
+use axum::response::Response;
+use http::StatusCode;
+use weir_subscription::{Code, Refusal, refused};
 
-/// The protocol's error envelope for control paths, which is not RFC 9457.
-const BODY: &str = r#"{"error":{"code":"SUBSCRIPTIONS_NOT_SUPPORTED","message":"no stream can be below __ds, which is reserved for subscriptions; write __ds plainly to reach them"}}"#;
+use super::envelope;
 
 /// Whether `name`, the part of a path below the stream root, is a control path.
 pub(crate) fn has(name: &str) -> bool {
@@ -15,9 +14,7 @@ pub(crate) fn has(name: &str) -> bool {
 
 /// 501, for every method.
 pub(crate) fn response() -> Response {
-    let mut response = (StatusCode::NOT_IMPLEMENTED, BODY).into_response();
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
+    let message = "no stream can be below __ds, which is reserved for subscriptions; write __ds plainly to reach them";
+    let refusal = Refusal::new(Code::NotSupported, message);
+    envelope::response(StatusCode::NOT_IMPLEMENTED, &refused(&refusal))
 }

@@ -7,6 +7,7 @@ use weir_budget::{Client, Held};
 use weir_http::Settings;
 use weir_protocol::{StreamName, Timestamp};
 use weir_subscription::api::SubscriptionApi;
+use weir_subscription::json::PublicKey;
 use weir_subscription::{
     Acknowledgement, Claimed, Code, Config, Created, ListOptions, Owner, Page, Pending, Refusal, StreamPositions,
     Subscription, SubscriptionFailure, Update,
@@ -159,7 +160,7 @@ impl SubscriptionApi for Fake {
         Ok(Vec::from_iter(self.get(client, id).await?.value.last_answer))
     }
 
-    async fn keys(&self, _: &Client) -> Result<Vec<Value>, SubscriptionFailure> {
+    async fn keys(&self, _: &Client) -> Result<Vec<PublicKey>, SubscriptionFailure> {
         Ok(Vec::new())
     }
 }

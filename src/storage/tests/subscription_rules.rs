@@ -187,17 +187,17 @@ impl History {
                 // The node adds the links that a response lacks, unless they are pending in a claim.
                 (Action::Claim(_), Ok(Response::Subscription(mut response))) => {
                     response.config.pending_only = true;
-                    claimed(&response, response.wake.as_ref().unwrap(), "").to_string()
+                    serde_json::to_string(&claimed(&response, response.wake.as_ref().unwrap(), "")).unwrap()
                 }
                 (_, Ok(Response::Subscription(response))) => format!("{} {}", response.number, response.link_count()),
                 (_, result) => format!("{result:?}"),
             });
         }
         for mut subscription in IDS.into_iter().filter_map(|id| self.subscription(id)) {
-            visible.push(described(&subscription, "", MAX_TOLD, |_| None).to_string());
+            visible.push(serde_json::to_string(&described(&subscription, "", MAX_TOLD, |_| None)).unwrap());
             match &subscription.wake {
                 Some(wake) if subscription.config.is_webhook() => {
-                    visible.push(webhook_body(&subscription, wake, "").to_string());
+                    visible.push(serde_json::to_string(&webhook_body(&subscription, wake, "")).unwrap());
                 }
                 _ => {}
             }

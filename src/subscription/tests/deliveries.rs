@@ -1,5 +1,6 @@
 //! Wakes under the rules of cluster version 5: re-created streams, backoff, shrinking and updates.
 
+use serde_json::json;
 use weir_subscription::{
     Action, Code, Config, Create, Deliver, Delivery, MAX_TOLD, Nothing, Owner, Update, described, webhook_body,
 };
@@ -38,7 +39,7 @@ fn respond(world: &mut World, status: u32) {
 
 /// The names in the current webhook, concatenated.
 fn named(world: &World) -> String {
-    let body = webhook_body(world.state(), world.state().wake.as_ref().unwrap(), "");
+    let body = json!(webhook_body(world.state(), world.state().wake.as_ref().unwrap(), ""));
     body["streams"]
         .as_array()
         .unwrap()
@@ -140,7 +141,7 @@ fn wake_shrinks_until_receiver_accepts() {
     assert!(pause(&world) > 0);
     respond(&mut world, 200);
     assert_eq!((cursors(&world), named(&world).as_str()), (vec![0, 0, 5, 0, 0], "ad"));
-    assert_eq!(described(world.state(), "", MAX_TOLD, |_| None)["wake_limit"], 2);
+    assert_eq!(json!(described(world.state(), "", MAX_TOLD, |_| None))["wake_limit"], 2);
 }
 
 #[test]
@@ -167,7 +168,7 @@ fn update_keeps_cursors_and_secrets() {
     );
     assert_eq!(world.acknowledge(&old, &[], true).unwrap_err().code, Code::Fenced);
     let before = world.state().clone();
-    let shown = format!("{} {before:?}", described(&before, "", MAX_TOLD, |_| None));
+    let shown = format!("{} {before:?}", json!(described(&before, "", MAX_TOLD, |_| None)));
     assert!(shown.contains("x-key") && !shown.contains("hush"), "{shown}");
 
     update(&mut world, r#"{"webhook":{"url":"https://other.example/"}}"#).unwrap_err();

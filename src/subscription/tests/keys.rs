@@ -70,5 +70,5 @@ fn debug_and_jwk_omit_private_keys() {
     let seed = Seed::new([67; 32]);
     assert_eq!(format!("{secrets:?} {seed:?}"), "Secrets Seed");
     let public: Vec<_> = secrets.signing_keys().iter().map(SigningKey::public).collect();
-    assert!(public[0].get("d").is_none());
+    assert!(serde_json::json!(public[0]).get("d").is_none());
 }

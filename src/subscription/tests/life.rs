@@ -45,7 +45,7 @@ fn link_keeps_client_spelling() {
     named.seen = vec![StreamPosition::default(); named.streams.len()];
     world.run(Action::Link(named)).unwrap();
     let paths = |world: &World| -> Vec<String> {
-        let described = described(world.state(), "key", MAX_TOLD, |_| None);
+        let described = json!(described(world.state(), "key", MAX_TOLD, |_| None));
         let streams = described["streams"].as_array().unwrap().iter();
         streams
             .map(|stream| stream["path"].as_str().unwrap().to_owned())
@@ -58,7 +58,7 @@ fn link_keeps_client_spelling() {
     world.claim("w").unwrap();
     let wake = world.state().wake.as_ref().unwrap();
     assert_eq!(
-        event(world.state(), wake, Timestamp::default())["stream"],
+        json!(event(world.state(), wake, Timestamp::default()))["stream"],
         "chat/My%20%C3%BC/main"
     );
     let long = format!(r#"{{"streams": ["{}"]}}"#, "x".repeat(1_000_000));
@@ -185,9 +185,15 @@ fn failed_webhook_is_retried_with_backoff() {
     for (pause, expected) in pauses.iter().zip(expected) {
         assert!(pause.abs_diff(expected) <= expected / 5 + 1, "{pauses:?}");
     }
-    assert_eq!(described(world.state(), "", MAX_TOLD, |_| None)["status"], "failed");
+    assert_eq!(
+        json!(described(world.state(), "", MAX_TOLD, |_| None))["status"],
+        "failed"
+    );
     deliver(&mut world, fence, Delivery::Accepted).unwrap();
-    assert_eq!(described(world.state(), "", MAX_TOLD, |_| None)["status"], "active");
+    assert_eq!(
+        json!(described(world.state(), "", MAX_TOLD, |_| None))["status"],
+        "active"
+    );
     assert_eq!(world.state().due().upkeep, Some(world.now + 1000));
 }
 
@@ -208,7 +214,7 @@ fn stream_deleted_during_wake_blocks_no_other() {
     let mut world = World::with(webhook(&["a", "b"]));
     let told = |world: &World| {
         let wake = world.state().wake.clone().unwrap();
-        let body = webhook_body(world.state(), &wake, "token");
+        let body = json!(webhook_body(world.state(), &wake, "token"));
         let streams = body["streams"].as_array().unwrap().clone();
         let news = streams.iter().filter(|stream| stream["has_pending"] == true);
         news.map(|stream| stream["path"].as_str().unwrap().to_owned())
@@ -247,7 +253,7 @@ fn retry_omits_stream_deleted_during_first_attempt() {
     tell_of_gone(&mut world);
     deliver(&mut world, fence, Delivery::Failed).unwrap();
     let wake = world.state().wake.clone().unwrap();
-    let streams = webhook_body(world.state(), &wake, "token")["streams"].clone();
+    let streams = json!(webhook_body(world.state(), &wake, "token"))["streams"].clone();
     assert_eq!([&streams[0]["has_pending"], &streams[1]["has_pending"]], [false, true]);
 }
 
@@ -336,7 +342,7 @@ fn event_is_not_repeated_for_deleted_stream() {
     assert_eq!(world.fence(), fence);
     assert_eq!(world.state().wake.as_ref().unwrap().stream, "b");
     let wake = world.state().wake.clone().unwrap();
-    let streams = claimed(world.state(), &wake, "token")["streams"].clone();
+    let streams = json!(claimed(world.state(), &wake, "token"))["streams"].clone();
     assert_eq!([&streams[0]["has_pending"], &streams[1]["has_pending"]], [false, true]);
     world.streams.get_mut("b").unwrap().gone = true;
     tell_of_gone(&mut world);
@@ -481,7 +487,8 @@ fn streams_over_link_limit_are_linked_later() {
     let named = |name: &str| Action::Link([(name.to_owned(), StreamPosition::default())].into_iter().collect());
     world.run(named("a")).unwrap();
     assert_eq!(world.run(named("b")).unwrap_err().code, Code::TooMany);
-    let is_left_out = |world: &World| described(world.state(), "", MAX_TOLD, |_| None)["streams_left_out"] == true;
+    let is_left_out =
+        |world: &World| json!(described(world.state(), "", MAX_TOLD, |_| None))["streams_left_out"] == true;
     assert!(!is_left_out(&world));
     world.append("stream/1", 5);
     world.append("stream/2", 5);
@@ -536,14 +543,14 @@ fn wake_defers_streams_over_limit_to_next_wake() {
     world.run(Action::Notify(change)).unwrap();
     let wake = world.state().wake.clone().unwrap();
     for told in [
-        webhook_body(world.state(), &wake, "token"),
-        claimed(world.state(), &wake, "token"),
+        json!(webhook_body(world.state(), &wake, "token")),
+        json!(claimed(world.state(), &wake, "token")),
     ] {
         let streams = told["streams"].as_array().unwrap();
         assert_eq!(streams.len(), MAX_TOLD);
         assert!(streams.iter().all(|stream| stream["has_pending"] == true));
     }
-    let described = described(world.state(), "", MAX_TOLD, |_| None);
+    let described = json!(described(world.state(), "", MAX_TOLD, |_| None));
     let shown = described["streams"].as_array().unwrap().len();
     assert_eq!((shown, &described["more_streams"]), (MAX_TOLD, &json!(2)));
     let fence = world.fence();
@@ -594,7 +601,7 @@ fn last_response_is_recorded_after_wake_ended() {
     };
     let fence = world.fence();
     answer(&mut world, fence.clone(), 503, "the receiver answered 503").unwrap();
-    let shown = |world: &World| described(world.state(), "", MAX_TOLD, |_| None)["last_answer"].clone();
+    let shown = |world: &World| json!(described(world.state(), "", MAX_TOLD, |_| None))["last_answer"].clone();
     let failed = json!({"status": 503, "at": "1970-01-01T00:00:01.000Z", "failure": "the receiver answered 503"});
     assert_eq!(shown(&world), failed);
     world.acknowledge(&fence, &[("a", 10)], true).unwrap();

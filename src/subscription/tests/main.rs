@@ -4,6 +4,7 @@
 
 mod deliveries;
 mod history;
+mod json;
 mod keys;
 mod life;
 mod requests;

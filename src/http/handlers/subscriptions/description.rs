@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
 use weir_budget::Client;
 use weir_protocol::Timestamp;
 use weir_subscription::api::SubscriptionApi;
-use weir_subscription::{Pending, Root, Subscription, described};
+use weir_subscription::{Pending, Root, Subscription, described, json};
 
 /// What a description needs besides its subscription.
 pub(super) struct Description {
@@ -25,17 +24,17 @@ impl Description {
         subscriptions: &dyn SubscriptionApi,
         root: Option<&Root>,
         subscription: &Subscription,
-        keys: &[Value],
+        keys: &[json::PublicKey],
         max_streams: usize,
     ) -> Self {
-        let key_id = keys.first().and_then(|key| key["kid"].as_str());
+        let key_id = keys.first().map(|key| key.kid.clone());
         let deadlines = subscription
             .wake
             .iter()
             .flat_map(|wake| [wake.lease_until, wake.deliver_at]);
         let convert = |at| (at, subscriptions.time_of_day(&subscription.id, at));
         Self {
-            key_id: key_id.unwrap_or_default().to_owned(),
+            key_id: key_id.unwrap_or_default(),
             is_relative: root.is_some(),
             max_streams,
             deadlines: deadlines.flatten().map(convert).collect(),
@@ -55,7 +54,7 @@ impl Description {
         }
     }
 
-    pub(super) fn render(&self, subscription: &Subscription) -> Value {
+    pub(super) fn render(&self, subscription: &Subscription) -> json::Subscription {
         let visible = if self.is_relative {
             subscription.relative()
         } else {
@@ -65,9 +64,8 @@ impl Description {
         let mut described = described(&visible, &self.key_id, self.max_streams, time_of_day);
         if let Some(pending) = self.pending {
             // The loaded links have more recent tails than the stored totals.
-            for (field, stored) in [("pending_streams", pending.streams), ("pending_bytes", pending.bytes)] {
-                described[field] = stored.max(described[field].as_u64().unwrap_or(0)).into();
-            }
+            described.pending_streams = described.pending_streams.max(pending.streams);
+            described.pending_bytes = described.pending_bytes.max(pending.bytes);
         }
         described
     }

@@ -1,11 +1,10 @@
 //! The list of subscriptions. This is Weir's own extension of the protocol, on the clients' port and on the admin port.
 
 use http::{HeaderMap, Uri};
-use serde_json::Value;
 use weir_budget::{Client, Cost};
 use weir_protocol::{Consistency, StreamName};
 use weir_subscription::api::SubscriptionApi;
-use weir_subscription::{Code, ListOptions, Refusal, Root, SubscriptionFailure};
+use weir_subscription::{Code, ListOptions, Refusal, Root, SubscriptionFailure, json};
 
 use super::description::Description;
 use crate::handlers::list::{DEFAULT_LIST_LIMIT, MAX_LIST_LIMIT};
@@ -21,7 +20,7 @@ pub async fn list_subscriptions<T: Send + 'static>(
     subscriptions: &dyn SubscriptionApi,
     root: Option<&Root>,
     uri: &Uri,
-    finish: fn(Value) -> T,
+    finish: fn(json::Subscriptions) -> T,
 ) -> Result<T, SubscriptionFailure> {
     let query = Query::of(uri);
     let one = |name| query.one(name).map_err(malformed);
@@ -60,11 +59,10 @@ pub async fn list_subscriptions<T: Send + 'static>(
     let rendered = page.compute(client, Cost::listing(entries), move |page| {
         let pairs = descriptions.iter().zip(&page.subscriptions);
         let described = pairs.map(|(description, subscription)| description.render(subscription));
-        // `json!` would copy the descriptions.
-        finish(Value::from_iter([
-            ("subscriptions", Value::from_iter(described)),
-            ("more", page.more.into()),
-        ]))
+        finish(json::Subscriptions {
+            more: page.more,
+            subscriptions: described.collect(),
+        })
     });
     Ok(rendered.await.release())
 }

@@ -15,14 +15,13 @@ use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_MATCH};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use serde_json::json;
 use weir_budget::{Cost, Held, Reservation};
 use weir_protocol::StreamName;
 use weir_protocol::name::STREAM_ROOT;
 use weir_subscription::api::SubscriptionApi;
 use weir_subscription::{
     Acknowledgement, Code, Config, Owner, Refusal, Root, Subscription, SubscriptionFailure, Update, answered, claimed,
-    parse_claim, parse_streams,
+    json, parse_claim, parse_streams,
 };
 
 use self::description::Description;
@@ -124,10 +123,8 @@ impl Call<'_> {
             }
             (Resource::Answers(id), &Method::GET) => {
                 let answers = self.subscriptions.answers(&self.app.client, &self.any_id(id)?).await?;
-                Ok(response(
-                    StatusCode::OK,
-                    &json!({ "answers": Vec::from_iter(answers.iter().map(answered)) }),
-                ))
+                let answers = answers.iter().map(answered).collect();
+                Ok(response(StatusCode::OK, &json::Answers { answers }))
             }
             (Resource::Subscription(id), &Method::PUT) => {
                 let id = self.authorize(id)?;
@@ -318,17 +315,16 @@ impl Call<'_> {
             return Ok(no_content());
         }
         let is_callback = matches!(resource, Resource::Callback(_));
-        let next = self
+        let next_wake = self
             .subscriptions
             .acknowledge(&self.app.client, id, token, acknowledgement, is_callback)
             .await?;
-        // Exactly these two: clients compare the whole object.
-        Ok(response(StatusCode::OK, &json!({"ok": true, "next_wake": next})))
+        Ok(response(StatusCode::OK, &json::Acknowledged { next_wake, ok: true }))
     }
 
     async fn keys(&self) -> Result<Response, SubscriptionFailure> {
         let keys = self.subscriptions.keys(&self.app.client).await?;
-        let mut response = response(StatusCode::OK, &json!({ "keys": keys }));
+        let mut response = response(StatusCode::OK, &json::KeySet { keys });
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/jwk-set+json"));
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("public, max-age=300"));

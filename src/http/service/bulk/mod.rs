@@ -12,7 +12,7 @@
 //! - An item waits only for earlier items of its stream: not for other streams, nor for the client to read results.
 
 pub(crate) mod parse;
-mod results;
+pub(crate) mod results;
 mod run;
 
 use axum::body::Body;

@@ -20,7 +20,7 @@ use crate::response;
 use crate::response::problem::{Code, Problem};
 
 /// The most items in one request.
-const MAX_ITEMS: usize = 1000;
+pub(crate) const MAX_ITEMS: usize = 1000;
 
 /// serde's messages quote the input, so they are cut to this length.
 const MAX_DETAIL_CHARS: usize = 300;
@@ -85,7 +85,7 @@ impl<'de> Visitor<'de> for ItemsVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<Item>, A::Error> {
         let mut items = Vec::new();
-        while let Some(fields) = elements.next_element_seed(FieldsVisitor)? {
+        while let Some(fields) = elements.next_element_seed(ItemVisitor)? {
             let item = fields.into_item();
             items.push(item.map_err(|cause| A::Error::custom(format_args!("item {} {cause}", items.len())))?);
             if items.len() > MAX_ITEMS {
@@ -98,48 +98,58 @@ impl<'de> Visitor<'de> for ItemsVisitor {
 }
 
 /// Takes only an object. The derived parser would also take an array of the fields' values.
-struct FieldsVisitor;
+struct ItemVisitor;
 
-impl<'de> DeserializeSeed<'de> for FieldsVisitor {
-    type Value = Fields<'de>;
+impl<'de> DeserializeSeed<'de> for ItemVisitor {
+    type Value = BulkItem<'de>;
 
-    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Fields<'de>, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<BulkItem<'de>, D::Error> {
         parser.deserialize_map(self)
     }
 }
 
-impl<'de> Visitor<'de> for FieldsVisitor {
-    type Value = Fields<'de>;
+impl<'de> Visitor<'de> for ItemVisitor {
+    type Value = BulkItem<'de>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an item, which is an object with the field `stream`")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<Fields<'de>, A::Error> {
-        Fields::deserialize(MapAccessDeserializer::new(fields))
+    fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<BulkItem<'de>, A::Error> {
+        BulkItem::deserialize(MapAccessDeserializer::new(fields))
     }
 }
 
-/// An item as it is sent.
+/// Has at most one of `json`, `text` and `base64`.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct Fields<'a> {
+pub(crate) struct BulkItem<'a> {
+    /// The name, not percent-encoded.
     #[serde(borrow)]
     stream: Text<'a>,
+    #[cfg_attr(test, schemars(extend("enum" = ["POST", "HEAD"], "default" = "POST")))]
     method: Option<Text<'a>>,
+    /// The headers of an append, a close or a keep-alive.
     #[serde(default, deserialize_with = "header_map")]
+    #[cfg_attr(test, schemars(schema_with = "schema_of_headers"))]
     headers: HeaderMap,
+    /// The body, by default of type `application/json`.
     #[serde(default, deserialize_with = "any_value")]
+    #[cfg_attr(test, schemars(with = "serde_json::Value"))]
     json: Option<&'a RawValue>,
+    /// The body, by default of type `text/plain`.
     text: Option<String>,
+    /// The body, by default of type `application/octet-stream`.
     base64: Option<Text<'a>>,
 }
 
-/// A string that is copied only if it has escapes.
+// A string that is copied only if it has escapes.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
-impl Fields<'_> {
+impl BulkItem<'_> {
     fn into_item(mut self) -> Result<Item, &'static str> {
         let method = match self.method.as_ref().map(|method| &*method.0) {
             None | Some("POST") => Method::POST,
@@ -186,6 +196,14 @@ fn any_value<'de, D: Deserializer<'de>>(parser: D) -> Result<Option<&'de RawValu
 
 fn header_map<'de, D: Deserializer<'de>>(parser: D) -> Result<HeaderMap, D::Error> {
     parser.deserialize_map(HeadersVisitor)
+}
+
+#[cfg(test)]
+fn schema_of_headers(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    schemars::json_schema!({
+        "type": "object",
+        "additionalProperties": {"anyOf": [{"type": "string"}, {"type": "integer", "format": "int64"}, {"type": "boolean"}]},
+    })
 }
 
 struct HeadersVisitor;

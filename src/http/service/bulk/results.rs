@@ -122,7 +122,7 @@ impl Lines {
         if problem.is_some() {
             head.headers.remove(CONTENT_TYPE);
         }
-        let line = Line {
+        let line = BulkResult {
             item: finished.index,
             status: head.status.as_u16(),
             headers: &head.headers,
@@ -141,12 +141,16 @@ fn problem_of(mut body: Body) -> Option<Box<RawValue>> {
 }
 
 #[derive(Serialize)]
-struct Line<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct BulkResult<'a> {
+    /// The item's index in the request.
     item: usize,
     status: u16,
     #[serde(serialize_with = "item_headers")]
+    #[cfg_attr(test, schemars(with = "std::collections::BTreeMap<String, String>"))]
     headers: &'a HeaderMap,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<response::problem::Document>"))]
     problem: Option<Box<RawValue>>,
 }
 
