@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use axum::body::Body;
+use backon::{ConstantBuilder, Retryable as _};
 use bytes::Bytes;
 use futures_util::stream;
 use http::Extensions;
@@ -139,17 +140,18 @@ impl Sender {
             incarnation: self.incarnation,
         };
         let deadline = Instant::now() + CHUNK_TIMEOUT;
-        loop {
-            match reader.read(self.position.position(), max_bytes).await {
-                Err(ReadFailure::Fault(fault @ (StreamFault::Overloaded | StreamFault::Unavailable(_))))
-                    if !FaultReason::Recreated.caused(&fault) && Instant::now() < deadline =>
-                {
-                    sleep(CHUNK_RETRY_PAUSE).await
-                }
-                // The caller's permit counts a large message from here on.
-                result => return result.map(Held::release),
-            }
-        }
+        let is_transient = |error: &ReadFailure| match error {
+            ReadFailure::Fault(StreamFault::Unavailable(reason)) => *reason != FaultReason::Recreated,
+            ReadFailure::Fault(StreamFault::Overloaded) => true,
+            _ => false,
+        };
+        let pauses = ConstantBuilder::new().with_delay(CHUNK_RETRY_PAUSE).without_max_times();
+        let read = || reader.read(self.position.position(), max_bytes);
+        let retried = read
+            .retry(pauses)
+            .when(|error| is_transient(error) && Instant::now() < deadline);
+        // The caller's permit counts a large message from here on.
+        retried.await.map(Held::release)
     }
 
     fn queue(&mut self, chunk: &ReadResult, pieces: Vec<Bytes>) {
