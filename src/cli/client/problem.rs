@@ -6,6 +6,7 @@ use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use serde::Deserialize;
 use weir_protocol::{StreamName, headers, input};
+use weir_subscription::json::ErrorEnvelope;
 
 use crate::client::error::ClientError;
 
@@ -33,20 +34,8 @@ const STREAM_PROBLEMS: [&str; 8] = [
     "content-type-mismatch",
 ];
 
-/// The body of an error of the control paths, which the protocol describes.
-#[derive(Deserialize)]
-struct Control {
-    error: Refusal,
-}
-
-#[derive(Deserialize)]
-struct Refusal {
-    code: String,
-    message: String,
-}
-
-impl From<Control> for Document {
-    fn from(Control { error }: Control) -> Self {
+impl From<ErrorEnvelope> for Document {
+    fn from(ErrorEnvelope { error }: ErrorEnvelope) -> Self {
         Self {
             title: error.message,
             code: Some(error.code),
@@ -93,7 +82,7 @@ pub(super) fn from_response(
     requested: &RequestInfo,
 ) -> ClientError {
     let document = serde_json::from_slice(body);
-    let document = document.or_else(|_| serde_json::from_slice::<Control>(body).map(Document::from));
+    let document = document.or_else(|_| serde_json::from_slice::<ErrorEnvelope>(body).map(Document::from));
     let mut problem = document.unwrap_or_else(|_| plain(status, body, requested.stream.as_ref()));
     // This is a permission error. The server sends another status than 403 only for the sake of other producers.
     let status = if problem.kind.ends_with(":producer-forbidden") {

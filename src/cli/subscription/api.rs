@@ -1,120 +1,53 @@
-//! The server's responses about subscriptions and wakes, with the fields that are shown or used here.
+//! Requests about subscriptions, and how their responses are shown.
 
 use reqwest::{Method, RequestBuilder};
-use serde::Deserialize;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use weir_protocol::StreamName;
 use weir_subscription::Root;
+use weir_subscription::json::{Answer, Creator, Subscription};
 
 use crate::client::{ApiClient, ClientError};
 
-#[derive(Debug, Deserialize)]
-pub(super) struct Subscription {
-    pub(super) id: String,
-    #[serde(rename = "type")]
-    pub(super) kind: String,
-    pub(super) status: String,
-    /// Other servers report neither this nor any of the fields after `description`.
-    pub(super) condition: Option<String>,
-    pub(super) pattern: Option<String>,
-    #[serde(default)]
-    pub(super) streams: Vec<Link>,
-    pub(super) webhook: Option<Webhook>,
-    pub(super) wake_stream: Option<String>,
-    pub(super) lease_ttl_ms: u64,
-    pub(super) created_at: String,
-    pub(super) description: Option<String>,
-    pub(super) wake: Option<Wake>,
-    pub(super) delivery: Option<Delivery>,
-    last_answer: Option<LastResponse>,
-    created_by: Option<Login>,
-    pub(super) suspended: Option<String>,
-    #[serde(default)]
-    pub(super) streams_left_out: bool,
-    #[serde(default)]
-    pub(super) pending_only: bool,
-    pub(super) wake_limit: Option<u64>,
-    #[serde(default)]
-    pub(super) warnings: Vec<String>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct Link {
-    pub(super) path: String,
-    pub(super) link_type: String,
-    pub(super) acked_offset: String,
-    pub(super) tail_offset: Option<String>,
-    #[serde(default)]
-    pub(super) pending_bytes: u64,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct Webhook {
-    pub(super) url: String,
-    pub(super) header_names: Option<Vec<String>>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct Wake {
-    pub(super) stream: String,
-    pub(super) generation: u64,
-    pub(super) holder: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct Delivery {
-    pub(super) failures: u64,
-    pub(super) last_failure: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct LastResponse {
-    status: Option<u16>,
-    at: String,
-    failure: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Login {
-    token: Option<String>,
-    subject: Option<String>,
-}
-
-impl Subscription {
-    /// The subscription's condition, or its status if the server reports no condition.
-    pub(super) fn condition(&self) -> &str {
-        self.condition.as_deref().unwrap_or(&self.status)
+/// The subscription's condition, or its status if the server reports no condition.
+pub(super) fn condition(subscription: &Subscription) -> &str {
+    match subscription.condition.as_str() {
+        "" => &subscription.status,
+        condition => condition,
     }
+}
 
-    /// The pending bytes of all streams.
-    pub(super) fn pending_bytes(&self) -> u64 {
-        self.streams.iter().map(|stream| stream.pending_bytes).sum()
-    }
+/// The pending bytes of the streams that are listed.
+pub(super) fn pending_bytes(subscription: &Subscription) -> u64 {
+    subscription.streams.iter().filter_map(|link| link.pending_bytes).sum()
+}
 
-    /// The webhook's last response, and its time.
-    pub(super) fn last_response(&self) -> Option<String> {
-        let LastResponse { status, at, failure } = self.last_answer.as_ref()?;
-        let what = match (status, failure) {
-            (Some(status), _) => status.to_string(),
-            (None, Some(_)) => "none".to_owned(),
-            (None, None) => "accepted".to_owned(),
-        };
-        Some(format!("{what} at {at}"))
-    }
+/// The webhook's last response, and its time.
+pub(super) fn last_response(subscription: &Subscription) -> Option<String> {
+    let Answer { status, at, failure } = subscription.last_answer.as_ref()?;
+    let what = match (status, failure) {
+        (Some(status), _) => status.to_string(),
+        (None, Some(_)) => "none".to_owned(),
+        (None, None) => "accepted".to_owned(),
+    };
+    Some(format!("{what} at {at}"))
+}
 
-    /// The token or JWT subject that created it.
-    pub(super) fn created_by(&self) -> Option<String> {
-        let Login { token, subject } = self.created_by.as_ref()?;
-        let token = token.as_ref().map(|name| format!("token {name}"));
-        token.or_else(|| Some(format!("JWT of {}", subject.as_ref()?)))
-    }
+/// The token or JWT subject that created the subscription.
+pub(super) fn created_by(subscription: &Subscription) -> Option<String> {
+    let Creator { token, subject } = subscription.created_by.as_ref()?;
+    let token = token.as_ref().map(|name| format!("token {name}"));
+    token.or_else(|| Some(format!("JWT of {}", subject.as_ref()?.as_ref()?)))
+}
 
-    /// Describes the last delivery attempts, if they failed.
-    pub(super) fn delivery_failure(&self) -> Option<String> {
-        let Delivery { failures, last_failure } = self.delivery.as_ref()?;
-        Some(format!("{last_failure} (failures in a row: {failures})"))
-    }
+/// Describes the last delivery attempts, if they failed.
+pub(super) fn delivery_failure(subscription: &Subscription) -> Option<String> {
+    let failed = subscription.delivery.as_ref()?;
+    Some(format!(
+        "{} (failures in a row: {})",
+        failed.last_failure, failed.failures
+    ))
 }
 
 /// Decodes a stream's name, which servers send as a URL path.
@@ -133,6 +66,11 @@ pub(super) fn full_name(id: &str, path: &str) -> Result<StreamName, ClientError>
 /// Decodes a stream's name for display. An invalid one is shown as it is.
 pub(super) fn shown(path: &str) -> String {
     name(path).map_or_else(|_| path.to_owned(), |name| name.to_string())
+}
+
+pub(super) fn with_body(request: RequestBuilder, body: &impl Serialize) -> RequestBuilder {
+    // Serialising plain structs to memory cannot fail.
+    request.body(serde_json::to_vec(body).unwrap_or_default())
 }
 
 /// Sends a request. Returns the response as JSON and as its type.

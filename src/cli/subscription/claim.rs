@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use reqwest::Method;
 use reqwest::header::AUTHORIZATION;
-use serde::Deserialize;
 use serde_json::{Value, json};
+use weir_subscription::json::{Ack, Acknowledged, Acknowledgement, Claim, ClaimRequest, Link};
 
 use super::api::{self, shown};
 use crate::client::{ApiClient, ClientError, report};
@@ -40,33 +40,14 @@ pub(super) struct WorkerArgs {
 }
 
 /// A wake that this worker holds.
-#[derive(Debug, Deserialize)]
-pub(super) struct HeldWake {
-    wake_id: String,
-    generation: u64,
-    token: String,
-    lease_ttl_ms: u64,
-    pub(super) streams: Vec<WakeStream>,
-}
-
-/// A stream of a wake.
-#[derive(Debug, Deserialize)]
-pub(super) struct WakeStream {
-    pub(super) path: String,
-    pub(super) acked_offset: String,
-    tail_offset: String,
-    pub(super) has_pending: bool,
-}
-
-#[derive(Deserialize)]
-struct Acknowledged {
-    next_wake: bool,
-}
+pub(super) struct HeldWake(pub(super) Claim);
 
 /// Claims the wake. Also returns the response as JSON.
 pub(super) async fn claim(client: &ApiClient, id: &str, worker: &WorkerArgs) -> Result<(Value, HeldWake), ClientError> {
     let request = client.subscription_in_root(Method::POST, id, Some("claim"));
-    api::request_json(client, request.body(json!({ "worker": worker.name }).to_string())).await
+    let worker = worker.name.clone();
+    let (value, claim) = api::request_json(client, api::with_body(request, &ClaimRequest { worker })).await?;
+    Ok((value, HeldWake(claim)))
 }
 
 impl HeldWake {
@@ -78,13 +59,19 @@ impl HeldWake {
         acks: impl Iterator<Item = (&'a str, &'a str)>,
         done: bool,
     ) -> Result<bytes::Bytes, ClientError> {
-        let acks: Vec<Value> = acks
-            .map(|(stream, offset)| json!({"stream": stream, "offset": offset}))
-            .collect();
-        let body = json!({"wake_id": self.wake_id, "generation": self.generation, "acks": acks, "done": done});
+        let acks = acks.map(|(stream, offset)| Ack {
+            stream: stream.to_owned(),
+            offset: offset.to_owned(),
+        });
+        let body = Acknowledgement {
+            wake_id: self.0.wake_id.clone(),
+            generation: self.0.generation,
+            acks: acks.collect(),
+            done,
+        };
         let request = client.subscription_in_root(Method::POST, id, Some(action));
-        let request = request.header(AUTHORIZATION, format!("Bearer {}", self.token));
-        Ok(client.send(request.body(body.to_string())).await?.body)
+        let request = request.header(AUTHORIZATION, format!("Bearer {}", self.0.token));
+        Ok(client.send(api::with_body(request, &body)).await?.body)
     }
 
     /// Acknowledges offsets, then renews the lease or ends the wake. Returns whether another wake follows.
@@ -107,31 +94,29 @@ impl HeldWake {
             .map(drop)
     }
 
-    fn pending(&self) -> impl Iterator<Item = &WakeStream> {
-        self.streams.iter().filter(|stream| stream.has_pending)
+    /// The streams with pending data, and their tails.
+    fn pending(&self) -> impl Iterator<Item = (&Link, &str)> {
+        let pending = self.0.streams.iter().filter(|link| link.has_pending == Some(true));
+        pending.filter_map(|link| Some((link, link.tail_offset.as_deref()?)))
     }
 }
 
 pub(super) async fn run(client: &ApiClient, args: &ClaimArgs) -> Result<(), ClientError> {
     let (mut value, held) = claim(client, &args.id, &args.worker).await?;
-    let lease = duration(Duration::from_millis(held.lease_ttl_ms));
-    let mut text = format!("{}: wake {}, generation {}", args.id, held.wake_id, held.generation);
+    let HeldWake(wake) = &held;
+    let lease = duration(Duration::from_millis(wake.lease_ttl_ms));
+    let mut text = format!("{}: wake {}, generation {}", args.id, wake.wake_id, wake.generation);
     if args.ack {
-        let tails = held.pending().map(|stream| (&*stream.path, &*stream.tail_offset));
+        let tails = held.pending().map(|(link, tail)| (&*link.path, tail));
         let next = held.acknowledge(client, &args.id, tails, true).await?;
         value["acknowledged"] = json!(true);
         value["next_wake"] = json!(next);
         text += ", acknowledged";
     } else {
-        text += &format!(", lease {lease}\ntoken {}", held.token);
+        text += &format!(", lease {lease}\ntoken {}", wake.token);
     }
-    for stream in held.pending() {
-        text += &format!(
-            "\n{}  from {} to {}",
-            shown(&stream.path),
-            stream.acked_offset,
-            stream.tail_offset
-        );
+    for (link, tail) in held.pending() {
+        text += &format!("\n{}  from {} to {tail}", shown(&link.path), link.acked_offset);
     }
     report(args.json, &value, &text)
 }

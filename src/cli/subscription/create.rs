@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use clap::Args;
 use reqwest::{Method, StatusCode};
-use serde_json::{Value, json};
 use weir_auth::secret::Redacted;
 use weir_protocol::name::STREAM_ROOT;
 use weir_server::config;
 use weir_server::exit::Exit;
+use weir_subscription::json::{Subscription, SubscriptionRequest, WebhookRequest};
 use weir_subscription::{Headers, Root};
 
-use super::api::{self, Subscription};
-use super::update::headers_file;
+use super::api;
+use super::update::{header_map, headers_file};
 use crate::client::{ApiClient, ClientError, StreamArg, existing_stream, print_stderr, report};
 use crate::format::shell_quote;
 
@@ -58,37 +58,22 @@ pub(super) struct CreateArgs {
 }
 
 impl CreateArgs {
-    fn body(&self) -> Value {
-        let kind = if self.webhook.is_some() { "webhook" } else { "pull-wake" };
-        let mut body = json!({ "type": kind });
-        if let Some(pattern) = &self.pattern {
-            body["pattern"] = json!(pattern);
+    fn body(&self) -> SubscriptionRequest {
+        SubscriptionRequest {
+            kind: if self.webhook.is_some() { "webhook" } else { "pull-wake" }.to_owned(),
+            pattern: self.pattern.clone(),
+            streams: self.streams.iter().map(|stream| stream.to_url_path()).collect(),
+            webhook: self.webhook.as_ref().map(|url| WebhookRequest {
+                url: url.expose().to_owned(),
+                headers: self.headers_file.as_ref().map(header_map),
+            }),
+            wake_stream: self.wake_stream.as_ref().map(|stream| stream.to_url_path()),
+            lease_ttl_ms: self
+                .lease
+                .map(|lease| u64::try_from(lease.as_millis()).unwrap_or(u64::MAX)),
+            pending_only: self.pending_only,
+            description: self.description.clone(),
         }
-        if !self.streams.is_empty() {
-            let streams: Vec<String> = self.streams.iter().map(|stream| stream.to_url_path()).collect();
-            body["streams"] = json!(streams);
-        }
-        if let Some(url) = &self.webhook {
-            let headers = self
-                .headers_file
-                .as_ref()
-                .map(|headers| Value::from_iter(headers.iter()));
-            body["webhook"] = json!({"url": url.expose(), "headers": headers});
-        }
-        if self.pending_only {
-            body["pending_only"] = json!(true);
-        }
-        if let Some(stream) = &self.wake_stream {
-            body["wake_stream"] = json!(stream.to_url_path());
-        }
-        if let Some(lease) = self.lease {
-            let millis = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
-            body["lease_ttl_ms"] = json!(millis);
-        }
-        if let Some(text) = &self.description {
-            body["description"] = json!(text);
-        }
-        body
     }
 }
 
@@ -106,7 +91,7 @@ pub(super) async fn run(client: &ApiClient, args: &CreateArgs) -> Result<(), Cli
         }
     }
     let request = client.subscription_in_root(Method::PUT, &args.id, None);
-    let response = client.send(request.body(args.body().to_string())).await?;
+    let response = client.send(api::with_body(request, &args.body())).await?;
     let (value, subscription): (_, Subscription) = api::parse(&response.body)?;
     let verb = match response.status {
         StatusCode::CREATED => "created",

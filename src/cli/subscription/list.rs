@@ -4,8 +4,9 @@ use clap::Args;
 use serde::Deserialize as _;
 use serde_json::Value;
 use weir_server::text;
+use weir_subscription::json::Subscription;
 
-use super::api::Subscription;
+use super::api;
 use crate::client::{ApiClient, ClientError, Listing, each_page, print_lines};
 use crate::format::{Table, size};
 
@@ -44,20 +45,18 @@ pub(super) async fn run(client: &ApiClient, args: &ListArgs) -> Result<(), Clien
 }
 
 fn row(subscription: &Subscription) -> [String; 5] {
-    let last_response = subscription
-        .last_response()
-        .map(|response| format!("last response {response}"));
+    let last_response = api::last_response(subscription).map(|response| format!("last response {response}"));
     let remark = subscription
         .suspended
         .clone()
-        .or_else(|| subscription.delivery_failure())
+        .or_else(|| api::delivery_failure(subscription))
         .or(last_response);
     let remark = remark.map(|remark| format!(": {remark}"));
     [
-        subscription.condition().to_owned(),
+        api::condition(subscription).to_owned(),
         subscription.kind.clone(),
         subscription.streams.len().to_string(),
-        size(subscription.pending_bytes()),
+        size(api::pending_bytes(subscription)),
         format!("{}{}", subscription.id, remark.unwrap_or_default()),
     ]
     .map(|cell| text::shown(&cell).into_owned())

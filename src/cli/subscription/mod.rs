@@ -2,7 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `api` | the server's responses about subscriptions and wakes |
+//! | `api` | requests, and how their responses are shown |
 //! | `create`, `update` | the commands of these names |
 //! | `list`, `show` | inspecting subscriptions |
 //! | `claim` | `claim`, and acknowledging |

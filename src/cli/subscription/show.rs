@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use weir_auth::secret::Redacted;
 use weir_server::text;
+use weir_subscription::json::{Link, Subscription};
 
-use super::api::{self, Link, Subscription, shown};
+use super::api::{self, shown};
 use crate::client::{ApiClient, ClientError, report};
 use crate::format::{count, duration, size, table};
 
@@ -26,10 +27,13 @@ fn describe(subscription: &Subscription) -> String {
         let cause = shown(&wake.stream);
         format!("{number}, caused by {cause}{}", holder.unwrap_or_default())
     });
-    let pending = subscription.streams.iter().filter(|stream| stream.pending_bytes > 0);
+    let pending = subscription
+        .streams
+        .iter()
+        .filter(|stream| stream.pending_bytes.is_some_and(|bytes| bytes > 0));
     let behind = format!(
         "{} in {} of {}",
-        size(subscription.pending_bytes()),
+        size(api::pending_bytes(subscription)),
         pending.count(),
         count(subscription.streams.len() as u64, "stream")
     );
@@ -54,11 +58,11 @@ fn describe(subscription: &Subscription) -> String {
         ("pattern", subscription.pattern.clone()),
         ("lease", Some(duration(lease))),
         ("created", Some(subscription.created_at.clone())),
-        ("created by", subscription.created_by()),
+        ("created by", api::created_by(subscription)),
         ("suspended", subscription.suspended.clone()),
-        ("condition", Some(subscription.condition().to_owned())),
-        ("delivery", subscription.delivery_failure()),
-        ("last response", subscription.last_response()),
+        ("condition", Some(api::condition(subscription).to_owned())),
+        ("delivery", api::delivery_failure(subscription)),
+        ("last response", api::last_response(subscription)),
         ("wake", wake),
         ("behind", Some(behind)),
         ("left out", subscription.streams_left_out.then(|| left_out.to_owned())),
@@ -81,6 +85,6 @@ fn row(link: &Link) -> [String; 5] {
         link.link_type.clone(),
         link.acked_offset.clone(),
         link.tail_offset.clone().unwrap_or_default(),
-        size(link.pending_bytes),
+        size(link.pending_bytes.unwrap_or(0)),
     ]
 }

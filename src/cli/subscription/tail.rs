@@ -166,12 +166,12 @@ impl Worker<'_> {
         let Some(held) = &mut self.held else {
             return Ok(());
         };
-        for at in 0..held.streams.len() {
-            if !held.streams[at].has_pending {
+        for at in 0..held.0.streams.len() {
+            if held.0.streams[at].has_pending != Some(true) {
                 continue;
             }
-            let name = api::full_name(id, &held.streams[at].path)?;
-            let offset = held.streams[at].acked_offset.clone();
+            let name = api::full_name(id, &held.0.streams[at].path)?;
+            let offset = held.0.streams[at].acked_offset.clone();
             let mut pages = Pages::new(client, &name, &offset);
             loop {
                 let page = match pages.next().await {
@@ -192,8 +192,8 @@ impl Worker<'_> {
                     self.last_printed = Some(name.to_string());
                 }
                 print_page(page.is_json, &page.body)?;
-                held.streams[at].acked_offset.clone_from(&pages.offset);
-                let work = &held.streams[at];
+                held.0.streams[at].acked_offset.clone_from(&pages.offset);
+                let work = &held.0.streams[at];
                 let ack = std::iter::once((&*work.path, &*work.acked_offset));
                 match held.acknowledge(client, id, ack, false).await {
                     // The stream was re-created or unlinked. The wake continues for the other streams.
@@ -201,7 +201,7 @@ impl Worker<'_> {
                     acknowledged => acknowledged?,
                 };
             }
-            held.streams[at].has_pending = false;
+            held.0.streams[at].has_pending = Some(false);
         }
         held.acknowledge(client, id, std::iter::empty(), true).await?;
         self.held = None;

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use clap::Args;
 use reqwest::Method;
-use serde_json::json;
 use weir_auth::secret::Redacted;
 use weir_server::text;
 use weir_subscription::Headers;
+use weir_subscription::json::{Subscription, UpdateRequest, WebhookUpdate};
 
-use super::api::{self, Subscription};
+use super::api;
 use crate::client::{ApiClient, ClientError, report};
 
 /// Change how the wakes of a subscription are delivered; its linked streams and cursors stay.
@@ -55,15 +55,25 @@ pub(super) fn headers_file(path: &str) -> Result<Headers, String> {
     Ok(headers)
 }
 
+pub(super) fn header_map(headers: &Headers) -> BTreeMap<String, String> {
+    headers
+        .iter()
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
+}
+
 pub(super) async fn run(client: &ApiClient, args: &UpdateArgs) -> Result<(), ClientError> {
     let headers = match &args.headers_file {
-        Some(headers) => Some(BTreeMap::from_iter(headers.iter())),
+        Some(headers) => Some(header_map(headers)),
         None if args.no_headers => Some(BTreeMap::new()),
         None => None,
     };
-    let url = args.webhook.as_ref().map(Redacted::expose);
-    let body = json!({"webhook": {"url": url, "headers": headers}, "pending_only": args.pending_only});
+    let url = args.webhook.as_ref().map(|url| url.expose().to_owned());
+    let body = UpdateRequest {
+        webhook: Some(WebhookUpdate { url, headers }),
+        pending_only: args.pending_only,
+    };
     let request = client.subscription(Method::POST, &[&args.id, "update"]);
-    let (value, _) = api::request_json::<Subscription>(client, request.body(body.to_string())).await?;
+    let (value, _) = api::request_json::<Subscription>(client, api::with_body(request, &body)).await?;
     report(args.json, &value, &format!("{}: updated", args.id))
 }
