@@ -125,8 +125,6 @@ with_texts! {
         TailTrimmed = "the stream is trimmed faster than its last messages can be counted",
         /// Nobody seems to wait for the count.
         TailAbandoned = "the client closed its side of the connection while the server counted messages for 'tail'",
-        /// A replica of an earlier release cannot find a message's boundary.
-        TailUnsupported = "a node that stores this stream is too old to support the parameter 'tail': finish the upgrade",
         /// Not all groups have installed the policies.
         PoliciesPending = "the change is stored, but an unavailable group keeps the old policies until that group is available again",
         /// A move holds the group's lease.

@@ -197,7 +197,7 @@ fn request_headers() -> Vec<Value> {
             "Weir-Start-Timeout",
             at_least(1),
             "With `Weir-Writer-Timeout`: a new stream waits at least this many seconds for its first append or \
-             keep-alive. Needs cluster version 9",
+             keep-alive",
         ),
         header(
             "Weir-Message-Lengths",

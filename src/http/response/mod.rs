@@ -124,7 +124,7 @@ pub(crate) fn set_content_type(headers: &mut HeaderMap, content_type: &ContentTy
     }
 }
 
-/// Sets `Stream-Incarnation`. Writes report none before cluster version 5.
+/// Sets `Stream-Incarnation`.
 pub(crate) fn set_incarnation(headers: &mut HeaderMap, incarnation: Option<Incarnation>) {
     if let Some(incarnation) = incarnation {
         let name = const { HeaderName::from_static(headers::STREAM_INCARNATION) };

@@ -63,9 +63,8 @@ async fn count_and_read(app: &App, request: &ReadRequest, tail: Tail, chunk_byte
         match read_before(app, request, tail, end, chunk_bytes).await {
             // A concurrent trim removed counted messages. Others may remain, so count again.
             Err(ReadFailure::OffsetTrimmed(_)) => {}
-            Err(ReadFailure::OffsetInvalid) => {
-                return Err(FaultReason::TailUnsupported.fault().into());
-            }
+            // Boundaries that were just found can only be wrong in another incarnation.
+            Err(ReadFailure::OffsetInvalid) => return Err(FaultReason::Recreated.fault().into()),
             result => return Ok(result?),
         }
     }

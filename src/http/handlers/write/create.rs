@@ -47,7 +47,7 @@ async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
     }
     let mut response = respond(app, parts, &name, &created.result);
     response::set_incarnation(response.headers_mut(), created.incarnation);
-    // Tells the client that the headers were not ignored, as by an earlier release.
+    // Tells the client that the headers were not ignored, as by another server.
     if let Some(seconds) = writer_timeout {
         response::set(response.headers_mut(), headers::WEIR_WRITER_TIMEOUT, &seconds);
     }

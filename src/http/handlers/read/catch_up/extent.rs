@@ -100,10 +100,9 @@ pub(super) async fn of(
         limit
     } else {
         match reader.round_down(offset(limit), first.next_offset).await {
-            // During a rolling upgrade, an older node cannot find boundaries in JSON.
-            Err(ReadFailure::OffsetInvalid | ReadFailure::Fault(StreamFault::Damaged { .. })) => {
-                scan_intact(&reader, first_end, tail, fits).await?
-            }
+            Err(ReadFailure::Fault(StreamFault::Damaged { .. })) => scan_intact(&reader, first_end, tail, fits).await?,
+            // Boundaries that were just found can only be wrong in another incarnation.
+            Err(ReadFailure::OffsetInvalid) => return Err(RECREATED.into()),
             Err(ReadFailure::OffsetTrimmed(_)) => first_end,
             boundary => boundary?.position(),
         }
