@@ -292,12 +292,12 @@ impl<'a> Process<'a> {
     }
 
     fn observer(&self, port: &'static str, quiet_paths: &'static [&'static str]) -> Observer {
-        let mut observer = Observer::default();
-        observer.port = port;
-        observer.quiet_paths = quiet_paths;
-        observer.access_log = self.config.access_log == Switch::On;
-        observer.traces = self.traces.are_exported();
-        observer
+        Observer {
+            port,
+            access_log: self.config.access_log == Switch::On,
+            traces: self.traces.are_exported(),
+            quiet_paths,
+        }
     }
 
     /// Serves the admin port until the returned trigger is dropped.

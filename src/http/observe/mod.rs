@@ -29,7 +29,7 @@ pub use record::{ACCESS_LOG_TARGET, note_login};
 pub(crate) use record::{ItemLog, note_operation};
 
 /// What is recorded of the requests to one port.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 pub struct Observer {
     /// The port's name in logs and spans.
     pub port: &'static str,
