@@ -73,17 +73,12 @@ mod tier;
 mod time;
 mod work;
 
-pub use admin::{
-    Admin, AdminError, ClusterStatus, CurrentSplit, DroppedGroup, ErasureProgress, GroupStatus, Health, LeaseWait,
-    LostPage, NodeErasure, NodeHealth, NodeScrub, NodeStatus, NotReady, ProgressReport, RecoveryStatus, RepairReport,
-    ReplicaHash, ReplicaLine, ReplicaProblem, ReplicaReport, Report, SplitStatus, SurveyedNode, TierCheck, TierStatus,
-    WorkEntry, WorkSummary,
-};
+pub use admin::{Admin, AdminError, NotReady, ProgressReport, RepairReport, ReplicaReport, Report};
 pub use background::Supervisor;
 pub use backup::{
-    BackupError, BackupState, BlockSearch, GroupFile, Latest as LatestBackup, ListedBackup, LostBlock, Manifest,
-    Restore, Restored, Series, SurvivorGroup, SurvivorSource, SurvivorsPlan, Target as BackupTarget,
-    Token as BackupToken, group_file, is_unfinished_part, restore, verify_group,
+    BackupError, BackupState, BlockSearch, GroupFile, Latest as LatestBackup, ListedBackup, Manifest, Restore,
+    Restored, Series, SurvivorSource, Target as BackupTarget, group_file, is_unfinished_part, restore, tokens_of,
+    verify_group,
 };
 /// What the `weir` program needs for backup points and for `restore-streams`. It is no stable interface.
 #[doc(hidden)]
@@ -91,8 +86,7 @@ pub mod points {
     pub use weir_storage::catalog::Stream;
 
     pub use crate::backup::points::{
-        Chain, Draft, GroupCopy, IncomingCatalog, LogHistory, PointError, PointView, Resumed, VerifiedPoints,
-        verify_points,
+        Chain, Draft, GroupCopy, IncomingCatalog, PointError, PointView, Resumed, VerifiedPoints, verify_points,
     };
     pub use crate::backup::{
         AfterPoint, BackedUpStream, CLOCK_TOLERANCE, Extractor, Gap, Inventory, Keep, LastSeen, NeedsKeep, Pruned,
@@ -107,11 +101,11 @@ pub use node::{
     CloseError, MemoryBudget, Node, NodeOptions, OpenError, Platform, Probe, Replay, ReplayedProposal, RestoreHook,
     StepJournal, SubscriptionWork, Threads,
 };
-pub use recovery::{RecoveryReport, RecoveryRequest};
+pub use recovery::RecoveryReport;
 pub use repair::RepairOptions;
 pub use replicas::StorageKind;
 pub use subscription::{DeliveryOptions, NextKey};
-pub use tier::{LostRange, LostStream, TierOptions};
+pub use tier::TierOptions;
 pub use time::SystemClock;
 pub use weir_consensus::peer::{Connect, Connection, Network, PeerListener};
 pub use weir_consensus::raft::ReplicaView;

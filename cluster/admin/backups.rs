@@ -20,7 +20,7 @@ use crate::erasure::await_releases;
 use crate::group::Group;
 use crate::lease::Work;
 use crate::retention::free_unpinned;
-use crate::tier::{LOSS_ADVICE, LostStream, Tier, losses};
+use crate::tier::{LOSS_ADVICE, Tier, losses, lost_from_pb};
 
 /// How long a backup's response waits for its preparation. A failure within this time gets an error status and a cause.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -68,7 +68,6 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::backup`], and before the cluster has switched to a version with points.
-    #[doc(hidden)]
     pub async fn point_view(&self, group: u64) -> Result<PointView, AdminError> {
         self.require(Feature::BackupPoints)?;
         self.check_intact(group)?;
@@ -117,7 +116,6 @@ impl Admin {
     }
 
     /// The cluster's time, by which backups are recorded, in seconds since 1970.
-    #[doc(hidden)]
     #[must_use]
     pub fn now_seconds(&self) -> u64 {
         self.manager.context().time.wall().as_millis() / 1000
@@ -125,7 +123,6 @@ impl Admin {
 
     /// Records that a point was completed now. The next is due after `interval`, unless that is zero, and the next full copy after
     /// `full_due_in`, which is negative if it is overdue. Both are seconds.
-    #[doc(hidden)]
     pub async fn record_point(&self, interval: u64, full_due_in: i64) -> Result<(), AdminError> {
         self.require(Feature::BackupPoints)?;
         let completed_at = self.now_seconds();
@@ -151,7 +148,7 @@ async fn prepare_objects(tier: &Arc<Tier>, group: &Arc<Group>) -> Result<(), Adm
         None => Ok(()),
     };
     let lost = losses(group).await.map_err(|fault| failed(id, fault))?;
-    if let Some(first) = lost.named.into_iter().next().map(|first| LostStream::of(id, first)) {
+    if let Some(first) = lost.named.into_iter().next().map(|first| lost_from_pb(id, first)) {
         return Err(AdminError::Impossible(format!(
             "group {id} cannot be backed up, as {} of its streams have lost data. Stream {:?}: {}. To make backups \
              possible again, {LOSS_ADVICE}",

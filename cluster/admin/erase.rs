@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use weir_admin_api::repair::{Erasure, NodeErasure};
 use weir_consensus::peer::Method;
 use weir_meta::{GroupId, GroupInfo, NodeState};
 use weir_proto::control as pb;
@@ -10,32 +10,6 @@ use weir_protocol::Feature;
 
 use super::job::{JobReply, JobState, NodeJob};
 use super::{Admin, AdminError};
-
-/// The progress of an erasure that was requested.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct ErasureProgress {
-    /// The id to poll with next. It changes if the erasure has to be repeated, as after a replica has moved.
-    pub id: u64,
-    /// `running`, `complete` or `failed`.
-    pub state: &'static str,
-    /// All nodes that are not removed.
-    pub nodes: Vec<NodeErasure>,
-}
-
-/// One node's part of an erasure.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct NodeErasure {
-    /// The node.
-    pub node: u64,
-    /// `running`, `complete`, `failed` or `unreachable`.
-    pub state: &'static str,
-    /// The bytes that it has copied and uploaded.
-    pub rewritten_bytes: u64,
-    /// What it could not erase, and why.
-    pub errors: Vec<String>,
-}
 
 /// A random id of 53 bits, so that it is exact as a JSON number.
 fn new_id() -> u64 {
@@ -57,14 +31,12 @@ impl JobReply for pb::EraseReply {
     }
 }
 
-impl NodeErasure {
-    fn of(NodeJob { node, state, reply }: NodeJob<pb::EraseReply>) -> Self {
-        Self {
-            node,
-            state: state.name::<pb::EraseReply>(),
-            rewritten_bytes: reply.rewritten_bytes,
-            errors: reply.errors,
-        }
+fn describe_node(NodeJob { node, state, reply }: NodeJob<pb::EraseReply>) -> NodeErasure {
+    NodeErasure {
+        node,
+        state: state.name::<pb::EraseReply>().to_owned(),
+        rewritten_bytes: reply.rewritten_bytes,
+        errors: reply.errors,
     }
 }
 
@@ -85,7 +57,7 @@ impl Admin {
     ///
     /// # Errors
     /// Before cluster version 6.
-    pub async fn erase(&self, id: Option<u64>) -> Result<ErasureProgress, AdminError> {
+    pub async fn erase(&self, id: Option<u64>) -> Result<Erasure, AdminError> {
         self.require(Feature::Erasure)?;
         let mut id = id.unwrap_or_else(new_id);
         let mut nodes = Vec::new();
@@ -105,10 +77,10 @@ impl Admin {
             id = new_id();
             JobState::Running
         };
-        Ok(ErasureProgress {
+        Ok(Erasure {
             id,
-            state: state.name::<pb::EraseReply>(),
-            nodes: jobs.into_iter().map(NodeErasure::of).collect(),
+            state: state.name::<pb::EraseReply>().to_owned(),
+            nodes: jobs.into_iter().map(describe_node).collect(),
         })
     }
 

@@ -2,32 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use weir_admin_api::cluster::{LeaseWait, Status};
+use weir_admin_api::repair::ReplicaProblem;
 use weir_meta::MetaState;
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
-use super::{Admin, NodeHealth, RecoveryStatus, WorkSummary};
+use super::Admin;
+use super::recovery::last_recovery;
+use super::work::warnings_of;
 use crate::control::in_use;
-
-/// A replica that is not healthy.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct ReplicaProblem {
-    /// Its node.
-    pub node: u64,
-    /// Its group. 0 stands for the node's journal, identity and meta state.
-    pub group: u64,
-    /// `damaged`, `diverged`, `stopped`, `disk-full` or `lagging`. For group 0 also `rolled-back` or `superseded`.
-    pub kind: &'static str,
-    /// The path of its store.
-    pub file: String,
-    /// The first stream that was found damaged, if one can be named.
-    pub stream: Option<String>,
-    /// What is wrong.
-    pub cause: String,
-    /// Why repeated repairs have failed. The node keeps trying.
-    pub repair_error: Option<String>,
-}
 
 pub(super) fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<ReplicaProblem> {
     let convert = |problem: pb::ReplicaProblem| ReplicaProblem {
@@ -42,29 +25,14 @@ pub(super) fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<R
             Kind::RolledBack => "rolled-back",
             Kind::Superseded => "superseded",
             Kind::Interrupted => "interrupted",
-        },
+        }
+        .to_owned(),
         file: problem.file,
         stream: problem.stream,
         cause: problem.cause,
         repair_error: problem.repair_error,
     };
     problems.into_iter().map(convert).collect()
-}
-
-/// Work that waits for a group's lease.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct LeaseWait {
-    /// The node that waits.
-    pub node: u64,
-    /// The group whose lease it needs.
-    pub group: u64,
-    /// `split`, `move`, `backup`, `erasure`, `recall`, or `delete` for the deletion of dead objects.
-    pub waiter: String,
-    /// `split`, `move` or `backup`.
-    pub holder: String,
-    /// How long it has waited.
-    pub seconds: u64,
 }
 
 fn waits_of(node: u64, waits: Vec<pb::LeaseWait>) -> Vec<LeaseWait> {
@@ -78,35 +46,8 @@ fn waits_of(node: u64, waits: Vec<pb::LeaseWait>) -> Vec<LeaseWait> {
     waits.into_iter().map(convert).collect()
 }
 
-/// What needs an operator's attention.
-#[derive(Debug, Clone, Default, Serialize)]
-#[non_exhaustive]
-pub struct Health {
-    /// The replicas that are not healthy.
-    pub problems: Vec<ReplicaProblem>,
-    /// The status of each node that has reported one.
-    pub node_health: Vec<NodeHealth>,
-    /// Sick nodes, risks, and problems with the cold tier.
-    pub warnings: Vec<String>,
-    /// The subset of the warnings that concerns the cold tier.
-    pub tier_warnings: Vec<String>,
-    /// Work that waits for other work on the same group.
-    pub waits: Vec<LeaseWait>,
-    /// The groups that need a replica for which no node has room.
-    pub groups_without_room: Vec<u64>,
-    /// The progress of long work, by kind.
-    pub work: Vec<WorkSummary>,
-    /// The settings that should be the same on all nodes and are not, each with its values.
-    pub differing_settings: BTreeMap<String, String>,
-    /// Whether a node without authentication refuses to serve.
-    pub requires_auth: bool,
-    /// The last recovery, if there was one.
-    pub recovery: Option<RecoveryStatus>,
-}
-
 /// A node's own repairs, for its metrics.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
+#[derive(Debug)]
 pub struct RepairReport {
     /// Its replicas that are not healthy.
     pub problems: Vec<ReplicaProblem>,
@@ -125,9 +66,8 @@ pub struct RepairReport {
 }
 
 impl Admin {
-    /// The cluster's health, by the latest responses of the other nodes. [`Admin::status`] refreshes them.
-    #[must_use]
-    pub fn health(&self) -> Health {
+    /// The part of the status that needs an operator's attention, by the latest responses of the other nodes.
+    pub(super) fn findings(&self) -> Status {
         let mut problems = problems_of(self.node.0, self.repairs.problems());
         let mut waits = waits_of(self.node.0, self.reconciler.leases.waits());
         for (node, response) in self.upgrader.survey.latest() {
@@ -138,7 +78,7 @@ impl Admin {
         waits.sort_by_key(|wait| (wait.group, wait.node));
 
         let state = self.state();
-        let (node_health, mut warnings) = self.health_of_nodes();
+        let mut warnings = self.node_warnings();
         for node in self.repairs.dead_nodes(&state) {
             warnings.push(format!(
                 "node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any"
@@ -147,7 +87,7 @@ impl Admin {
         let groups_without_room = self.groups_without_room();
         warnings.extend(self.room_warning(&groups_without_room));
         let work = self.work();
-        warnings.extend(work.iter().flat_map(WorkSummary::warnings));
+        warnings.extend(work.iter().flat_map(warnings_of));
         warnings.extend(zone_warnings(&state));
         if !self.is_splitting(&state) {
             warnings.extend(size_warning(&state));
@@ -164,9 +104,9 @@ impl Admin {
         }
         let tier_warnings = self.tier_warnings();
         warnings.extend(tier_warnings.clone());
-        Health {
+        Status {
             problems,
-            node_health,
+            health: self.health(),
             warnings,
             tier_warnings,
             waits,
@@ -174,7 +114,8 @@ impl Admin {
             work,
             differing_settings,
             requires_auth: self.requires_auth(),
-            recovery: RecoveryStatus::of(&state),
+            recovery: last_recovery(&state),
+            ..Status::default()
         }
     }
 

@@ -6,7 +6,7 @@ use tokio::time::timeout;
 use weir_meta::{Command, GroupId, MetaError, NodeId, NodeState};
 use weir_protocol::Feature;
 
-use super::status::NodeStatus;
+use super::status::trouble_of;
 use super::{Admin, AdminError};
 use crate::control::CommandError;
 use crate::replicas::calls::transfer_leadership;
@@ -26,7 +26,7 @@ impl Admin {
         let info = info.ok_or_else(|| AdminError::Unknown(format!("there is no group {group}")))?;
         let to = info.replica_on(NodeId(node));
         let to = to.ok_or_else(|| AdminError::Unknown(format!("group {group} has no replica on node {node}")))?;
-        let (status, nodes) = tokio::join!(self.group(GroupId(group), info), self.surveyed_nodes(&state));
+        let (status, nodes) = tokio::join!(self.group(&state, GroupId(group), info), self.surveyed_nodes(&state));
         let (Some(leader), Some(leader_node)) = (status.leader, status.leader_node) else {
             return Err(AdminError::Unavailable(format!(
                 "group {group} currently has no leader"
@@ -132,10 +132,4 @@ impl Admin {
         let _ = timeout(APPLY_TIMEOUT, states.wait_for(|state| state.version() >= version)).await;
         Ok(version)
     }
-}
-
-/// Why groups suffer if `node` leads them.
-fn trouble_of(nodes: &[NodeStatus], node: u64) -> Option<&str> {
-    let surveyed = nodes.iter().find(|status| status.id == node)?.surveyed.as_ref()?;
-    Some(surveyed.trouble.as_str()).filter(|trouble| !trouble.is_empty())
 }

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use weir_admin_api::cluster::Status;
+use weir_admin_api::repair::ReplicaProblem;
 use weir_meta::GroupId;
 
-use super::{Admin, ClusterStatus, ReplicaProblem};
+use super::Admin;
 use crate::history::{Isolation, RECOVER};
 use crate::text;
 
 impl Admin {
-    /// The next step if groups in `status` cannot elect a leader because nodes do not respond. `problems` are those of
-    /// [`Self::health`].
-    #[must_use]
-    pub fn majority_warning(&self, status: &ClusterStatus, problems: &[ReplicaProblem]) -> Option<String> {
+    /// The next step if groups in `status` cannot elect a leader because nodes do not respond.
+    pub(super) fn majority_warning(&self, status: &Status) -> Option<String> {
         let verdict = self.manager.context().standing.verdict();
         // The cluster goes on without this node, which its problem says.
         if verdict.is_some_and(|verdict| verdict.isolation == Isolation::Superseded) {
@@ -33,8 +33,8 @@ impl Admin {
                 leaderless.push((*group, replicas.iter().map(|replica| replica.node.0).collect()));
             }
         }
-        let silent = status.nodes.iter().filter(|node| node.surveyed.is_none());
-        warning(&leaderless, &silent.map(|node| node.id).collect(), problems)
+        let silent = status.nodes.iter().filter(|node| node.program.is_none());
+        warning(&leaderless, &silent.map(|node| node.id).collect(), &status.problems)
     }
 }
 
@@ -45,7 +45,7 @@ fn warning(leaderless: &[(u64, BTreeSet<u64>)], silent: &BTreeSet<u64>, problems
     for (group, voters) in leaderless {
         let mut usable = voters - silent;
         for problem in problems {
-            if problem.group == *group && problem.kind == "damaged" {
+            if problem.group == *group && problem.is_damage() {
                 usable.remove(&problem.node);
             }
         }
@@ -94,7 +94,7 @@ mod tests {
         let damaged = ReplicaProblem {
             node: 4,
             group: 2,
-            kind: "damaged",
+            kind: "damaged".to_owned(),
             file: String::new(),
             stream: None,
             cause: String::new(),

@@ -49,9 +49,9 @@ mod work;
 
 use std::sync::Arc;
 
-use serde::Serialize;
 use thiserror::Error;
 use tokio::sync::watch;
+use weir_admin_api::groups::ReplicaHash;
 use weir_consensus::blocking::blocking;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::ReplicatedState;
@@ -72,18 +72,10 @@ use crate::replicas::ReplicaManager;
 use crate::subscription::{NextKey, Service};
 use crate::tier::Tier;
 
-pub use erase::{ErasureProgress, NodeErasure};
-pub use health::{Health, LeaseWait, RepairReport, ReplicaProblem};
-pub use node_health::{NodeHealth, ProgressReport};
+pub use health::RepairReport;
+pub use node_health::ProgressReport;
 pub use readiness::NotReady;
-pub use recovery::{DroppedGroup, RecoveryStatus};
 pub use report::{ReplicaReport, Report};
-pub use scrub::NodeScrub;
-pub use split::{CurrentSplit, SplitStatus};
-pub use status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaLine, SurveyedNode};
-pub use tier::TierStatus;
-pub use tier_repair::{LostPage, TierCheck};
-pub use work::{WorkEntry, WorkSummary};
 
 /// The admin interface of a node. Every node reports on the whole cluster.
 #[derive(Clone)]
@@ -102,6 +94,7 @@ pub struct Admin {
     pub(crate) recoverer: Arc<Recoverer>,
     settings: OwnSettings,
     node: NodeId,
+    configured_nodes: usize,
     /// Held while a state is hashed. This limits the load to one hash at a time.
     hashing: Arc<tokio::sync::Mutex<()>>,
     /// Held while the replicas of all groups are asked for their status. These requests share links with heartbeats.
@@ -120,6 +113,8 @@ pub(crate) struct AdminParts {
     pub(crate) eraser: Arc<Eraser>,
     pub(crate) recoverer: Arc<Recoverer>,
     pub(crate) settings: OwnSettings,
+    /// How many nodes the configuration lists for forming the cluster.
+    pub(crate) configured_nodes: usize,
 }
 
 /// Why an admin request failed.
@@ -139,21 +134,6 @@ pub enum AdminError {
     Impossible(String),
 }
 
-/// Hash of a replica's whole state. Replicas of a group that have applied the same entries have the same hash.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ReplicaHash {
-    /// The group; 0 is the meta group.
-    pub group: u64,
-    /// The replica's node.
-    pub node: u64,
-    /// The replica.
-    pub replica: u64,
-    /// Index of the last entry that the state includes.
-    pub applied: u64,
-    /// 32 hexadecimal digits.
-    pub hash: String,
-}
-
 fn no_replica(group: u64) -> AdminError {
     AdminError::Unknown(format!("there is no replica of group {group} on this node"))
 }
@@ -171,6 +151,7 @@ impl Admin {
             eraser,
             recoverer,
             settings,
+            configured_nodes,
         } = parts;
         backup::remove_scratch(&manager.options().dir);
         let crate::control::Reconciler {
@@ -208,6 +189,7 @@ impl Admin {
             splitter,
             recoverer,
             settings,
+            configured_nodes,
             node,
             hashing: Arc::default(),
             status_queries: Arc::default(),
@@ -263,7 +245,6 @@ impl Admin {
     }
 
     /// Runs a command on the control plane, if the cluster version has it, and the nodes have room for its moves.
-    #[doc(hidden)]
     pub async fn execute<R: Request + Clone>(&self, request: R) -> Result<Outcome<R::Reply>, AdminError> {
         let command = request.clone().into_command();
         if let Some(feature) = command.feature() {
@@ -306,8 +287,7 @@ impl Admin {
             })
     }
 
-    /// Internal: all subscriptions, whatever the login.
-    #[doc(hidden)]
+    /// All subscriptions, whatever the login.
     #[must_use]
     pub fn subscription_api(&self) -> Arc<dyn SubscriptionApi> {
         Arc::clone(&self.subscriptions) as Arc<dyn SubscriptionApi>

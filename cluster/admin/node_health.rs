@@ -3,53 +3,26 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::Serialize;
+use weir_admin_api::nodes::{Health, NodeHealth};
 use weir_proto::control as pb;
 
 use super::Admin;
 use crate::control::assess;
-use crate::health::{Cause, Delays, Diagnosis, STALLED_SYNC, Status};
+use crate::health::{Cause, Delays, Diagnosis, STALLED_SYNC};
 
-/// A node's judgement of itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct NodeHealth {
-    /// Its id.
-    pub node: u64,
-    /// `starting`, `healthy`, `probation`, `cordoned`, `impaired`, `cut-off`, `stalled`, `isolated` or `stopping`.
-    pub status: String,
-    /// A short name for the cause, such as `disk-stalled`. Absent if the node is healthy.
-    pub cause: Option<String>,
-    /// The cause, as a sentence.
-    pub detail: Option<String>,
-    /// Whether groups may be given to it.
-    pub may_lead: bool,
-    /// Whether clients should come to it.
-    pub is_ready: bool,
-}
-
-impl NodeHealth {
-    /// Whether it is stalled or cut off, so that requests should not wait for it to catch up.
-    #[must_use]
-    pub fn is_out_of_contact(&self) -> bool {
-        self.status == Status::Stalled.name() || self.status == Status::CutOff.name()
-    }
-
-    fn new(node: u64, report: pb::HealthReport) -> Self {
-        Self {
-            node,
-            status: report.status,
-            cause: report.cause,
-            detail: report.detail,
-            may_lead: report.may_lead,
-            is_ready: report.is_ready,
-        }
+fn describe(node: u64, report: pb::HealthReport) -> NodeHealth {
+    NodeHealth {
+        node,
+        status: report.status,
+        cause: report.cause,
+        detail: report.detail,
+        may_lead: report.may_lead,
+        is_ready: report.is_ready,
     }
 }
 
 /// How a node's work progresses, for its metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProgressReport {
     /// How long the journal has waited for the sync in progress.
     pub unfinished_sync: Duration,
@@ -68,7 +41,7 @@ impl Admin {
     #[must_use]
     pub fn node_health(&self) -> NodeHealth {
         self.assess();
-        NodeHealth::new(self.node.0, self.manager.context().health.report(self.node.0))
+        describe(self.node.0, self.manager.context().health.report(self.node.0))
     }
 
     /// This node's progress. Sends no requests.
@@ -79,6 +52,17 @@ impl Admin {
             unfinished_sync: health.with_meters(|meters| meters.unfinished_sync),
             scheduling_delay: health.typical_delays().scheduling,
             round_trips: health.round_trips(),
+        }
+    }
+
+    /// The nodes' own judgements, by their latest responses, which [`Admin::status`] refreshes. A node's own status does not show
+    /// its cordon while it is sick or silent, so the cordons are listed too.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        let reports = self.reports().into_iter();
+        Health {
+            node_health: reports.map(|(node, (_, report))| describe(node, report)).collect(),
+            cordoned_nodes: self.state().cordoned_nodes().iter().map(|node| node.0).collect(),
         }
     }
 
@@ -95,9 +79,8 @@ impl Admin {
         reports
     }
 
-    /// The status of those nodes, and a warning for each one that has trouble.
-    pub(super) fn health_of_nodes(&self) -> (Vec<NodeHealth>, Vec<String>) {
-        let mut nodes = Vec::new();
+    /// A warning for each of those nodes that has trouble.
+    pub(super) fn node_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (node, (trouble, report)) in self.reports() {
             if let Some(warning) = warning(node, &trouble, &report) {
@@ -109,9 +92,8 @@ impl Admin {
                      Give the volumes more IOPS, or add nodes"
                 ));
             }
-            nodes.push(NodeHealth::new(node, report));
         }
-        (nodes, warnings)
+        warnings
     }
 
     /// Whether a node is sick, full, catching up or stopping. All groups may be served then, but they would not survive another node's restart.
@@ -123,7 +105,7 @@ impl Admin {
                 || has(Cause::CatchingUp)
                 || report.refuses_entries
                 || hung_sync(&report).is_some()
-                || NodeHealth::new(node, report).is_out_of_contact()
+                || describe(node, report).is_out_of_contact()
         })
     }
 }

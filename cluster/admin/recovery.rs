@@ -1,65 +1,68 @@
 //! Recoveries, for operators.
 
-use serde::Serialize;
-use weir_meta::{MetaState, recoveries};
+use serde_json::json;
+use weir_admin_api::recovery::{DroppedGroup, GroupPlan, Recovery, RecoveryPlan, RecoveryRequest, SurvivingReplica};
+use weir_meta::{MetaState, plan, recoveries};
 use weir_proto::meta::recovered_group::Step;
 use weir_protocol::reason::FaultReason;
 
 use super::{Admin, AdminError};
-use crate::recovery::{RecoveryError, RecoveryReport, RecoveryRequest};
+use crate::recovery::{RecoveryError, RecoveryReport};
 use crate::text;
 
 /// How long dropped groups are a warning. The status lists them for good.
 const DROPPED_WARNING_SECONDS: u64 = 7 * 24 * 3600;
 
-/// The cluster's last recovery.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct RecoveryStatus {
-    /// How many recoveries the cluster has had.
-    pub count: u64,
-    /// Its time, in seconds since 1970.
-    pub at: u64,
-    /// Whether all groups have taken its steps. The cluster serves no client until then.
-    pub is_finished: bool,
-    /// The groups that have yet to take the current step.
-    pub waiting_groups: Vec<u64>,
-    /// The nodes that it has removed.
-    pub lost_nodes: Vec<u64>,
-    /// The groups that have lost whole streams, in it or in an earlier one.
-    pub dropped_groups: Vec<DroppedGroup>,
-    /// The cluster that this one was a copy of.
-    pub copied_from: Option<String>,
+pub(super) fn last_recovery(state: &MetaState) -> Option<Recovery> {
+    let recovery = state.recovery()?;
+    let step = state.recovery_step();
+    let waiting = recovery.groups.iter().filter(|group| Some(group.step()) == step);
+    let dropped = recovery.dropped.iter().map(|dropped| DroppedGroup {
+        group: dropped.group,
+        at: dropped.at,
+    });
+    Some(Recovery {
+        count: recoveries(recovery.history),
+        at: recovery.at,
+        is_finished: step.is_none(),
+        waiting_groups: waiting.map(|group| group.group).collect(),
+        lost_nodes: recovery.lost_nodes.clone(),
+        dropped_groups: dropped.collect(),
+        copied_from: state.copied_from().map(|cluster| cluster.to_string()),
+    })
 }
 
-/// A group that has lost whole streams in a recovery.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct DroppedGroup {
-    /// Its id.
-    pub group: u64,
-    /// When, in seconds since 1970.
-    pub at: u64,
+/// Leaves out the meta group's new state.
+impl From<RecoveryReport> for RecoveryPlan {
+    fn from(report: RecoveryReport) -> Self {
+        Self {
+            is_applied: report.is_applied,
+            count: report.count,
+            groups: report.plan.groups.iter().map(describe_group).collect(),
+            survivors: report.plan.survivors,
+            lost_nodes: report.plan.lost_nodes,
+            rolled_back_nodes: report.plan.rolled_back_nodes,
+            switches_to_version: report.plan.switches_to_version,
+            drops: report.plan.drops,
+            peer_addresses: report.peer_addresses,
+            dropped_groups: report.dropped_groups,
+            notes: report.notes,
+        }
+    }
 }
 
-impl RecoveryStatus {
-    pub(super) fn of(state: &MetaState) -> Option<Self> {
-        let recovery = state.recovery()?;
-        let step = state.recovery_step();
-        let waiting = recovery.groups.iter().filter(|group| Some(group.step()) == step);
-        let dropped = recovery.dropped.iter().map(|dropped| DroppedGroup {
-            group: dropped.group,
-            at: dropped.at,
-        });
-        Some(Self {
-            count: recoveries(recovery.history),
-            at: recovery.at,
-            is_finished: step.is_none(),
-            waiting_groups: waiting.map(|group| group.group).collect(),
-            lost_nodes: recovery.lost_nodes.clone(),
-            dropped_groups: dropped.collect(),
-            copied_from: state.copied_from().map(|cluster| cluster.to_string()),
-        })
+pub(super) fn describe_group(planned: &plan::GroupPlan) -> GroupPlan {
+    let describe = |replica: &plan::ReplicaSummary| SurvivingReplica {
+        node: replica.node,
+        last_index: replica.last_index,
+        written_at_ms: replica.written_at_ms,
+    };
+    GroupPlan {
+        group: planned.group,
+        loss: json!(planned.loss).as_str().unwrap_or_default().to_owned(),
+        continues: planned.continues.as_ref().map(describe),
+        from_parent: planned.from_parent,
+        set_aside: planned.set_aside.iter().map(describe).collect(),
     }
 }
 
@@ -78,8 +81,8 @@ impl Admin {
 
     /// The last recovery by this node's state, if there was one. Sends no requests.
     #[must_use]
-    pub fn recovery_status(&self) -> Option<RecoveryStatus> {
-        RecoveryStatus::of(&self.state())
+    pub fn recovery_status(&self) -> Option<Recovery> {
+        last_recovery(&self.state())
     }
 
     /// Why this node serves no client, if it does not: it takes no part in the cluster, a recovery has not finished, or it lacks
@@ -105,7 +108,7 @@ impl Admin {
                 ));
             }
         }
-        let Some(status) = RecoveryStatus::of(state) else {
+        let Some(status) = last_recovery(state) else {
             return warnings;
         };
         if let Some(step) = state.recovery_step() {

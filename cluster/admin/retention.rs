@@ -2,7 +2,7 @@
 
 use weir_budget::Client;
 use weir_protocol::{Feature, StreamFault};
-use weir_storage::features::retention::{GroupPolicies, Policy, PolicySet, PolicyState, Usage, UsageQuery};
+use weir_storage::features::retention::{GroupPolicies, PolicySet, PolicyState, Usage, UsageQuery};
 
 use super::{Admin, AdminError};
 use crate::limits::MAX_POLICIES;
@@ -28,13 +28,7 @@ impl Admin {
     }
 
     /// Adds a policy, or replaces the one with the same prefix. On return, no group trims by the old one.
-    pub async fn set_policy(&self, policy: &Policy) -> Result<(), AdminError> {
-        self.set_policy_with_options(&policy.clone().into()).await
-    }
-
-    /// Like [`Self::set_policy`], with [`PolicyState::each_child`] and [`PolicyState::delete_when_empty`]. These need cluster
-    /// version 6.
-    pub async fn set_policy_with_options(&self, policy: &PolicyState) -> Result<(), AdminError> {
+    pub async fn set_policy(&self, policy: &PolicyState) -> Result<(), AdminError> {
         self.change_policy(&policy.policy.prefix, Some(policy)).await
     }
 
@@ -43,25 +37,12 @@ impl Admin {
         self.change_policy(prefix, None).await
     }
 
-    /// The usage of a prefix, with what would be dropped if it had this policy, or none.
+    /// The usage of a prefix, with what would be dropped if it had this policy, or none. For a policy for each child, it is the
+    /// parent's usage.
     ///
     /// # Errors
     /// The errors that the change itself would return.
     pub async fn preview_policy(
-        &self,
-        prefix: &str,
-        policy: Option<&Policy>,
-        ranked: u32,
-    ) -> Result<Usage, AdminError> {
-        let policy = policy.cloned().map(PolicyState::from);
-        self.preview_policy_with_options(prefix, policy.as_ref(), ranked).await
-    }
-
-    /// Previews [`Self::set_policy_with_options`]. For a policy for each child, returns the parent's usage.
-    ///
-    /// # Errors
-    /// The errors that the change itself would return.
-    pub async fn preview_policy_with_options(
         &self,
         prefix: &str,
         policy: Option<&PolicyState>,

@@ -1,41 +1,14 @@
 //! Scrubs all nodes now.
 
-use serde::Serialize;
+use weir_admin_api::repair::NodeScrub;
 use weir_consensus::peer::Method;
 use weir_meta::NodeId;
 use weir_proto::control as pb;
 
 use super::Admin;
-use super::health::{ReplicaProblem, problems_of};
+use super::health::problems_of;
 use super::job::{JobReply, JobState, NodeJob};
 use crate::control::in_use;
-
-/// The progress of the last scrub that was requested from a node.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct NodeScrub {
-    /// The node.
-    pub node: u64,
-    /// `running`, `complete`, `incomplete` (it failed, or none was requested since the node started), or `unreachable` (which
-    /// includes releases without scrubs).
-    pub state: &'static str,
-    /// How many stores it covers.
-    pub stores: u64,
-    /// How many of them are verified.
-    pub stores_done: u64,
-    /// How many bytes were read.
-    pub bytes: u64,
-    /// How many objects of the cold tier it has verified.
-    pub objects: u64,
-    /// Their size.
-    pub object_bytes: u64,
-    /// Why it could not verify the bucket.
-    pub bucket_error: Option<String>,
-    /// Replicas that were repaired since the request.
-    pub repaired: u64,
-    /// The node's replicas that are not healthy now, and the streams whose tiered data it found to be lost.
-    pub problems: Vec<ReplicaProblem>,
-}
 
 impl JobReply for pb::ScrubReply {
     const METHOD: Method = Method::Scrub;
@@ -52,20 +25,18 @@ impl JobReply for pb::ScrubReply {
     }
 }
 
-impl NodeScrub {
-    fn of(NodeJob { node, state, reply }: NodeJob<pb::ScrubReply>) -> Self {
-        Self {
-            node,
-            state: state.name::<pb::ScrubReply>(),
-            stores: reply.stores,
-            stores_done: reply.stores_done,
-            bytes: reply.bytes,
-            objects: reply.objects,
-            object_bytes: reply.object_bytes,
-            bucket_error: (!reply.bucket_error.is_empty()).then_some(reply.bucket_error),
-            repaired: reply.repaired,
-            problems: problems_of(node, reply.problems),
-        }
+fn describe_node(NodeJob { node, state, reply }: NodeJob<pb::ScrubReply>) -> NodeScrub {
+    NodeScrub {
+        node,
+        state: state.name::<pb::ScrubReply>().to_owned(),
+        stores: reply.stores,
+        stores_done: reply.stores_done,
+        bytes: reply.bytes,
+        objects: reply.objects,
+        object_bytes: reply.object_bytes,
+        bucket_error: (!reply.bucket_error.is_empty()).then_some(reply.bucket_error),
+        repaired: reply.repaired,
+        problems: problems_of(node, reply.problems),
     }
 }
 
@@ -85,6 +56,6 @@ impl Admin {
         let has_replicas = |node: &u64| state.groups().values().any(|group| group.touches(NodeId(*node)));
         let nodes = in_use(&state).map(|(node, _)| node).filter(has_replicas).collect();
         let jobs = self.poll_job(nodes, request).await;
-        jobs.into_iter().map(NodeScrub::of).collect()
+        jobs.into_iter().map(describe_node).collect()
     }
 }

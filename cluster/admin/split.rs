@@ -1,6 +1,6 @@
 //! Splits, for operators.
 
-use serde::Serialize;
+use weir_admin_api::groups::{CurrentSplit, Splits};
 use weir_meta::limits::MAX_GROUPS;
 use weir_meta::plan::next_splits;
 use weir_meta::{Command, GroupId, MetaState, SplitStage, Unsplittable};
@@ -12,50 +12,6 @@ use crate::control::in_use;
 use crate::lease::{Work, first_blocker};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::split::failure;
-
-/// The status of a cluster's splits.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct SplitStatus {
-    /// The version of the control plane's state that this status is based on.
-    pub version: u64,
-    /// How many groups the cluster has.
-    pub groups: usize,
-    /// Whether groups are split automatically.
-    pub automatic: bool,
-    /// The groups that are to be split once.
-    pub requested: Vec<u64>,
-    /// The requested number of groups, until it is reached.
-    pub goal: Option<u64>,
-    /// The split in progress.
-    pub current: Option<CurrentSplit>,
-    /// The group that is split next.
-    pub next: Option<u64>,
-    /// Why the split in progress cannot go on, or why none can begin although one is wanted.
-    pub waiting_for: Option<String>,
-    /// Whether it only waits for replicas that are moving.
-    pub waits_for_moves: bool,
-    /// Why the last split was aborted. It is tried again.
-    pub failure: Option<String>,
-}
-
-/// A split in progress.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct CurrentSplit {
-    /// The group that is split.
-    pub group: u64,
-    /// The new group.
-    pub child: u64,
-    /// `copying`, `cleaning` (the new group serves, and the old one removes its data) or `aborting`.
-    pub stage: &'static str,
-    /// The payload that the slowest replica has copied.
-    pub copied_bytes: u64,
-    /// About how much it has to copy.
-    pub total_bytes: u64,
-    /// How many objects of the cold tier are left to copy. That begins once the replicas have the payload.
-    pub objects_left: u64,
-}
 
 fn refused(cause: Unsplittable) -> AdminError {
     match cause {
@@ -175,7 +131,7 @@ impl Admin {
     }
 
     /// The split in progress, and what comes next.
-    pub async fn splits(&self) -> SplitStatus {
+    pub async fn splits(&self) -> Splits {
         let state = self.state();
         let splits = state.splits();
         let mut current = None;
@@ -199,7 +155,8 @@ impl Admin {
                     SplitStage::Planned(_) => "copying",
                     SplitStage::Active(_) => "cleaning",
                     SplitStage::Aborted => "aborting",
-                },
+                }
+                .to_owned(),
                 copied_bytes: slowest.copied_bytes,
                 total_bytes: slowest.total_bytes.max(slowest.copied_bytes),
                 objects_left,
@@ -221,7 +178,7 @@ impl Admin {
             obstacle.flatten().map(|obstacle| obstacle.text)
         };
         let groups = state.groups().len();
-        SplitStatus {
+        Splits {
             version: state.version(),
             groups,
             automatic: splits.are_automatic(),

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
+use weir_admin_api::cluster::{LastPoint, Status};
+use weir_admin_api::groups::{Group, Move, Replica};
+use weir_admin_api::nodes::{Node, Versions};
 use weir_consensus::raft::ReplicaStatus;
-use weir_consensus::version::Versions;
 use weir_meta::placement::Space;
 use weir_meta::plan::{meta_voters, necessary_moves, optional_moves};
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
@@ -14,121 +15,9 @@ use crate::control::{ReplicaHealth as _, in_use};
 use crate::replicas::calls::group_status;
 use crate::work::WorkKind;
 
-/// Status of the whole cluster.
-#[derive(Debug, Clone, Serialize)]
-pub struct ClusterStatus {
-    /// The cluster's id.
-    pub cluster: String,
-    /// The node that reports this status.
-    pub answered_by: u64,
-    /// Version of the control plane's state on that node.
-    pub version: u64,
-    /// The cluster version in force. It decides which rules the nodes apply.
-    pub cluster_version: u32,
-    /// The node that leads the meta group, if any.
-    pub meta_leader: Option<u64>,
-    /// Number of groups, with and without a leader.
-    pub groups: usize,
-    /// Groups without a leader that responds.
-    pub groups_without_leader: Vec<u64>,
-    /// Nodes with a replica that does not respond.
-    pub silent_nodes: BTreeSet<u64>,
-    /// Nodes that lead groups, the meta group among them, but should not: see [`SurveyedNode::trouble`].
-    pub unfit_leaders: BTreeSet<u64>,
-    /// Number of replica moves in progress.
-    pub moves: usize,
-    /// Replicas that each group should have now: the replication factor, or fewer if there are not enough active nodes.
-    pub wanted_replicas: usize,
-    /// How many replicas each group should have once there are as many nodes.
-    pub replication_factor: u32,
-    /// Whether the cluster is in its intended state: every group has a leader that may lead, all its replicas respond and
-    /// are healthy, and nothing is left to move or to elect into the meta group.
-    pub settled: bool,
-    /// The nodes.
-    pub nodes: Vec<NodeStatus>,
-}
-
-/// A node.
-#[derive(Debug, Clone, Serialize)]
-pub struct NodeStatus {
-    /// Its id.
-    pub id: u64,
-    /// The UUID of its data directory.
-    pub uuid: String,
-    /// Its address for other nodes.
-    pub peer_address: String,
-    /// Its address for clients.
-    pub client_address: String,
-    /// Its address for operators.
-    pub admin_address: String,
-    /// Its zone.
-    pub zone: String,
-    /// `active`, `draining`, `lost` or `removed`.
-    pub state: String,
-    /// Whether it responded to the reporting node's last call.
-    pub answers: bool,
-    /// Number of replicas that it hosts, or is about to host.
-    pub replicas: usize,
-    /// Whether it votes in the meta group.
-    pub votes_in_meta_group: bool,
-    /// On a node that is draining or lost: what prevents its removal. Empty when it may be removed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub in_the_way: Option<Vec<String>>,
-    /// What the node reports about itself now. Absent if it did not respond or was not asked.
-    #[serde(flatten, skip_serializing_if = "Option::is_none")]
-    pub surveyed: Option<SurveyedNode>,
-}
-
-/// What a node reports about itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct SurveyedNode {
-    /// Version of its program. Empty if it does not report one.
-    pub program: String,
-    /// The cluster versions that it supports.
-    pub cluster_versions: Versions,
-    /// How far its clock is ahead of the time that most nodes agree on, in milliseconds. Absent if it does not report
-    /// its time.
-    pub clock_ahead_ms: Option<i64>,
-    /// Why it should not lead groups now. Empty if it may.
-    pub trouble: String,
-}
-
-/// A group.
-#[derive(Debug, Clone, Serialize)]
-pub struct GroupStatus {
-    /// Its id.
-    pub id: u64,
-    /// The leading replica, if it responds and a majority follows it.
-    pub leader: Option<u64>,
-    /// The leader's node.
-    pub leader_node: Option<u64>,
-    /// The leader's term.
-    pub term: u64,
-    /// Index of the last entry that the leader has applied.
-    pub applied: u64,
-    /// The replicas.
-    pub replicas: Vec<ReplicaLine>,
-    /// The move in progress, if any.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub change: Option<String>,
-}
-
-/// One replica of a group.
-#[derive(Debug, Clone, Serialize)]
-pub struct ReplicaLine {
-    /// Its id.
-    pub id: u64,
-    /// Its node.
-    pub node: u64,
-    /// Whether it responds.
-    pub answers: bool,
-    /// Number of entries in the leader's log that it lacks. Absent without a leader.
-    pub lag: Option<u64>,
-}
-
 impl Admin {
-    /// Status of the whole cluster.
-    pub async fn status(&self) -> ClusterStatus {
+    /// Status of the whole cluster, without the groups' sizes and the refused clients.
+    pub async fn status(&self) -> Status {
         let state = self.state();
         let groups = self.groups().await;
         let meta = self.meta_leader(&state).await;
@@ -139,22 +28,15 @@ impl Admin {
         let voters = BTreeSet::from_iter(state.meta_voters().iter().map(|replica| replica.0));
         let has_all_voters = meta.is_some_and(|leader| leader.voters == [voters]);
         let nodes = self.surveyed_nodes(&state).await;
-        let is_unfit = |id: u64| {
-            let mut reports = nodes
-                .iter()
-                .filter(|node| node.id == id)
-                .flat_map(|node| &node.surveyed);
-            reports.any(|report| !report.trouble.is_empty())
-        };
         // Unfit leaders hand over their groups if they can. The groups that they keep accept no writes, or expire streams
         // by a wrong clock.
         let leaders = groups.iter().filter_map(|group| group.leader_node).chain(meta_leader);
-        let unfit_leaders: BTreeSet<u64> = leaders.filter(|node| is_unfit(*node)).collect();
+        let unfit_leaders: BTreeSet<u64> = leaders.filter(|node| trouble_of(&nodes, *node).is_some()).collect();
         let replicas = groups.iter().flat_map(|group| &group.replicas);
         // This node refuses requests by what its pings say, and those notice a node's return up to a second later.
-        let is_silent = |line: &&ReplicaLine| !line.answers || self.peers.reachability().is_silent(line.node);
+        let is_silent = |line: &&Replica| !line.answers || self.peers.reachability().is_silent(line.node);
         let silent_nodes: BTreeSet<u64> = replicas.filter(is_silent).map(|line| line.node).collect();
-        let health = self.health();
+        let health = self.findings();
         let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state), &self.reconciler.space(&state))
             && health.problems.is_empty()
             && !health.work.iter().any(|work| work.kind == WorkKind::Copy.name())
@@ -166,11 +48,15 @@ impl Admin {
         let is_stable = is_complete && !self.awaits_split(&state) && self.state().nodes() == state.nodes();
         let is_served =
             groups.iter().all(|group| group.leader.is_some()) && silent_nodes.is_empty() && unfit_leaders.is_empty();
-        ClusterStatus {
-            cluster: state
-                .cluster()
-                .map(|cluster| cluster.id.to_string())
-                .unwrap_or_default(),
+        // Removed nodes count as joined, as the configuration may still list them.
+        let missing_nodes = self.configured_nodes.saturating_sub(nodes.len());
+        let splits = if self.is_splitting(&state) {
+            Some(self.splits().await)
+        } else {
+            None
+        };
+        let mut status = Status {
+            cluster: self.cluster_id(),
             answered_by: self.node.0,
             version: state.version(),
             cluster_version: state.cluster_version(),
@@ -181,14 +67,29 @@ impl Admin {
                 .filter(|group| group.leader.is_none())
                 .map(|group| group.id)
                 .collect(),
-            settled: is_stable && is_served,
-            silent_nodes,
-            unfit_leaders,
+            settled: is_stable && is_served && missing_nodes == 0,
+            silent_nodes: Vec::from_iter(silent_nodes),
+            unfit_leaders: Vec::from_iter(unfit_leaders),
             moves: state.moves(),
             wanted_replicas: state.wanted_replicas(),
             replication_factor: state.cluster().map_or(0, |cluster| cluster.replication_factor),
             nodes,
+            missing_nodes,
+            splits,
+            tier: self.tier(),
+            backed_up_at: Some(state.backed_up_at()).filter(|at| *at > 0),
+            last_point: state.last_point().map(|point| LastPoint {
+                completed_at: point.completed_at,
+                age_seconds: self.now_seconds().saturating_sub(point.completed_at),
+                interval_seconds: point.interval,
+                full_due_at: point.full_due_at,
+            }),
+            ..health
+        };
+        if let Some(warning) = self.majority_warning(&status) {
+            status.warnings.insert(0, warning);
         }
+        status
     }
 
     /// The replica that leads the meta group and has a majority behind it.
@@ -201,7 +102,7 @@ impl Admin {
 
     /// The nodes, without what they report about themselves.
     #[must_use]
-    pub fn nodes(&self) -> Vec<NodeStatus> {
+    pub fn nodes(&self) -> Vec<Node> {
         let state = self.state();
         let loads = state.loads();
         // The voters according to Raft. The state has the intended ones, of which some do not vote yet right after the
@@ -221,7 +122,7 @@ impl Admin {
                 let reasons = weir_meta::plan::may_remove(&state, *id).err().unwrap_or_default();
                 reasons.iter().map(ToString::to_string).collect()
             });
-            NodeStatus {
+            Node {
                 id: id.0,
                 uuid: info.uuid.to_string(),
                 peer_address: info.addresses.peer.to_string(),
@@ -233,46 +134,56 @@ impl Admin {
                 replicas: loads.get(id).copied().unwrap_or_default(),
                 votes_in_meta_group: voters.contains(&info.meta_replica.0),
                 in_the_way,
-                surveyed: None,
+                program: None,
+                cluster_versions: None,
+                clock_ahead_ms: None,
+                trouble: None,
             }
         };
         state.nodes().iter().map(describe).collect()
     }
 
     /// The nodes, with what they report about themselves now.
-    pub(super) async fn surveyed_nodes(&self, state: &MetaState) -> Vec<NodeStatus> {
+    pub(super) async fn surveyed_nodes(&self, state: &MetaState) -> Vec<Node> {
         let mut nodes = self.nodes();
         let responses = self.upgrader.survey.round(in_use(state)).await;
         let own_error_ms = self.manager.context().time.error_ms();
         for node in &mut nodes {
-            node.surveyed = match responses.get(&node.id) {
-                Some(response) if response.uuid == node.uuid => Some(SurveyedNode {
-                    program: response.program.clone(),
-                    cluster_versions: response.versions,
-                    clock_ahead_ms: response.ahead_ms.map(|ahead_ms| ahead_ms.saturating_add(own_error_ms)),
-                    trouble: response.trouble.clone(),
-                }),
-                _ if node.id == self.node.0 => Some(SurveyedNode {
-                    program: env!("CARGO_PKG_VERSION").to_owned(),
-                    cluster_versions: self.upgrader.versions.known(),
-                    clock_ahead_ms: Some(own_error_ms),
-                    trouble: self.assess().trouble().unwrap_or_default().to_owned(),
-                }),
-                _ => None,
+            let (program, versions, clock_ahead_ms, trouble) = match responses.get(&node.id) {
+                Some(response) if response.uuid == node.uuid => (
+                    response.program.clone(),
+                    response.versions,
+                    response.ahead_ms.map(|ahead_ms| ahead_ms.saturating_add(own_error_ms)),
+                    response.trouble.clone(),
+                ),
+                _ if node.id == self.node.0 => (
+                    env!("CARGO_PKG_VERSION").to_owned(),
+                    self.upgrader.versions.known(),
+                    Some(own_error_ms),
+                    self.assess().trouble().unwrap_or_default().to_owned(),
+                ),
+                _ => continue,
             };
+            node.program = Some(program);
+            node.cluster_versions = Some(Versions {
+                oldest: versions.oldest,
+                newest: versions.newest,
+            });
+            node.clock_ahead_ms = Some(clock_ahead_ms);
+            node.trouble = Some(trouble);
         }
         nodes
     }
 
-    /// Status of all groups, from those replicas that respond.
-    pub async fn groups(&self) -> Vec<GroupStatus> {
+    /// Status of all groups, from those replicas that respond, without their sizes.
+    pub async fn groups(&self) -> Vec<Group> {
         let _guard = self.status_queries.lock().await;
         let state = self.state();
-        let calls = state.groups().iter().map(|(id, info)| self.group(*id, info));
+        let calls = state.groups().iter().map(|(id, info)| self.group(&state, *id, info));
         futures_util::future::join_all(calls).await
     }
 
-    pub(super) async fn group(&self, id: GroupId, info: &weir_meta::GroupInfo) -> GroupStatus {
+    pub(super) async fn group(&self, state: &MetaState, id: GroupId, info: &weir_meta::GroupInfo) -> Group {
         let replicas: Vec<_> = info.replicas.iter().copied().chain(info.incoming()).collect();
         let calls = replicas
             .iter()
@@ -296,7 +207,7 @@ impl Admin {
                 .find(|replica| replica.id.0 == id)
                 .map(|replica| replica.node.0)
         };
-        GroupStatus {
+        Group {
             id: id.0,
             leader: leader_id,
             leader_node: leader_id.and_then(node_of),
@@ -305,7 +216,7 @@ impl Admin {
             replicas: replicas
                 .iter()
                 .zip(&statuses)
-                .map(|(replica, status)| ReplicaLine {
+                .map(|(replica, status)| Replica {
                     id: replica.id.0,
                     node: replica.node.0,
                     answers: status.is_some(),
@@ -322,8 +233,22 @@ impl Admin {
                 );
                 format!("{from} is being replaced by {to}")
             }),
+            r#move: info.change.map(|change| Move {
+                from_node: change.from.and_then(|from| node_of(from.0)),
+                to_node: change.to.map(|to| to.node.0),
+            }),
+            slots: state.slots_of(id).len(),
+            parent: state.splits().parents.get(&id).map(|parent| parent.0),
+            streams: None,
+            bytes: None,
         }
     }
+}
+
+/// Why groups suffer if `node` leads them.
+pub(super) fn trouble_of(nodes: &[Node], node: u64) -> Option<&str> {
+    let trouble = nodes.iter().find(|status| status.id == node)?.trouble.as_deref();
+    trouble.filter(|trouble| !trouble.is_empty())
 }
 
 /// Whether the planners have nothing left to do. A necessary move that waits for room is left to do.

@@ -5,11 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream, future};
+use serde_json::json;
+use weir_admin_api::backup::{SurvivorGroup, SurvivorsPlan};
+use weir_admin_api::recovery::RecoveryRequest;
 use weir_consensus::blocking::blocking;
 
+use super::recovery::describe_group;
 use super::{Admin, AdminError};
-use crate::backup::{self, FitError, Fitter, SurvivorSource, SurvivorsPlan};
-use crate::recovery::RecoveryRequest;
+use crate::backup::{self, FitError, Fitter, SurvivorSource};
 
 impl Admin {
     /// Chooses the replica that each group is backed up from, as a recovery would. Where replicas conflict, that of the node
@@ -25,8 +28,20 @@ impl Admin {
             as_copy: true,
             ..RecoveryRequest::default()
         };
-        let report = self.recover(request).await?;
-        Ok(SurvivorsPlan::new(self.cluster_id(), &report.plan))
+        let plan = self.recover(request).await?.plan;
+        let groups = backup::sources(&plan).map(|(group, node, source)| SurvivorGroup {
+            plan: describe_group(group),
+            node,
+            source: json!(source),
+        });
+        Ok(SurvivorsPlan {
+            cluster: self.cluster_id(),
+            groups: groups.collect(),
+            dropped_groups: plan.dropped_groups(),
+            tokens: backup::tokens_of(&plan.state),
+            survivors: plan.survivors,
+            lost_nodes: plan.lost_nodes,
+        })
     }
 
     /// The backup file of `group`, made of the `source` that the plan has for it. Also returns the index of the last entry that

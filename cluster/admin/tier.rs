@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use serde::Serialize;
+use weir_admin_api::tier::Tier;
 use weir_budget::Client;
 use weir_proto::control::{self as pb, tier_report::Disk};
 use weir_protocol::{Consistency, Feature};
@@ -13,131 +13,88 @@ use weir_storage::features::tier::Command;
 use super::{Admin, AdminError};
 use crate::group::Group;
 use crate::text;
-use crate::tier::{CONTESTED, LOSS_ADVICE, Location, LostStream};
+use crate::tier::{CONTESTED, LOSS_ADVICE, Location, lost_from_pb};
 
 /// How many lost streams the warnings name.
 const MAX_LISTED_STREAMS: usize = 10;
 
-/// The cold tier of some groups, and some nodes' use of its bucket.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct TierStatus {
-    /// The bucket; empty if the nodes have none.
-    pub url: String,
-    /// How many groups the figures cover.
-    pub groups: u64,
-    /// How many of them bring their payload back, instead of uploading it.
-    pub recalling_groups: u64,
-    /// The disk space that one replica of each group uses.
-    pub local_bytes: u64,
-    /// The payload that is in the bucket.
-    pub tiered_bytes: u64,
-    /// The objects in the bucket, with those that wait to be deleted.
-    pub objects: u64,
-    /// Their size.
-    pub object_bytes: u64,
-    /// Requests since the nodes started, by their kind. Retries within a request do not count.
-    pub requests: BTreeMap<&'static str, u64>,
-    /// How many requests failed, or returned something wrong.
-    pub failures: u64,
-    /// Bytes sent to the bucket since the nodes started.
-    pub uploaded_bytes: u64,
-    /// Bytes read from it, with those that verify uploads.
-    pub downloaded_bytes: u64,
-    /// Requests per GiB in both directions; `None` before the first MiB.
-    pub requests_per_gib: Option<u64>,
-    /// What is wrong with the bucket, by node.
-    pub problems: BTreeMap<u64, String>,
-    /// The bytes that streams need, and the bucket has lost.
-    pub lost_bytes: u64,
-    /// How many streams have lost bytes.
-    pub lost_streams: u64,
-    /// A few of these streams per group. If a stream has many lost ranges, the last listed one spans the rest.
-    pub lost: Vec<LostStream>,
-    /// Objects of another cluster with the same id: a copy, or the one before a recovery. Only an operator deletes them.
-    pub unknown_objects: u64,
-    /// Whether another cluster uses the same folder, or has used it. No object is deleted then.
-    pub is_contested: bool,
+/// Adds up the nodes' use of the bucket, and the groups that `includes` accepts. `None` without a report.
+fn sum_up(reports: &BTreeMap<u64, pb::TierReport>, includes: impl Fn(&pb::GroupTier) -> bool) -> Option<Tier> {
+    let mut status = Tier::default();
+    let mut groups = BTreeMap::new();
+    for (node, report) in reports {
+        if report.url > status.url {
+            status.url.clone_from(&report.url);
+        }
+        if !report.problem.is_empty() {
+            status.problems.insert(*node, report.problem.clone());
+        }
+        status.is_contested |= report.is_contested;
+        let traffic = report.traffic.unwrap_or_default();
+        let requests = [
+            ("get", traffic.gets),
+            ("put", traffic.puts),
+            ("list", traffic.lists),
+            ("delete", traffic.deletes),
+        ];
+        for (kind, count) in requests {
+            *status.requests.entry(kind.to_owned()).or_default() += count;
+        }
+        status.failures += traffic.failures;
+        status.uploaded_bytes += traffic.uploaded_bytes;
+        status.downloaded_bytes += traffic.downloaded_bytes;
+        for group in report.groups.iter().filter(|group| includes(group)) {
+            let latest = groups.entry(group.group).or_insert(group);
+            if group.applied > latest.applied {
+                *latest = group;
+            }
+        }
+    }
+    for group in groups.into_values() {
+        status.groups += 1;
+        if group.recalls {
+            status.recalling_groups += 1;
+        }
+        status.local_bytes += group.local_bytes;
+        status.tiered_bytes += group.payload_bytes;
+        status.objects += group.objects;
+        status.object_bytes += group.object_bytes;
+        status.unknown_objects += group.unknown_objects;
+        let losses = group.losses.clone().unwrap_or_default();
+        status.lost_bytes += losses.bytes;
+        status.lost_streams += losses.streams;
+        status
+            .lost
+            .extend(losses.named.into_iter().map(|lost| lost_from_pb(group.group, lost)));
+    }
+    let moved_mib = (status.uploaded_bytes + status.downloaded_bytes) >> 20;
+    status.requests_per_gib = (status.requests.values().sum::<u64>() << 10).checked_div(moved_mib);
+    (!reports.is_empty()).then_some(status)
 }
 
-impl TierStatus {
-    fn of(reports: &BTreeMap<u64, pb::TierReport>, includes: impl Fn(&pb::GroupTier) -> bool) -> Option<Self> {
-        let mut status = Self::default();
-        let mut groups = BTreeMap::new();
-        for (node, report) in reports {
-            if report.url > status.url {
-                status.url.clone_from(&report.url);
-            }
-            if !report.problem.is_empty() {
-                status.problems.insert(*node, report.problem.clone());
-            }
-            status.is_contested |= report.is_contested;
-            let traffic = report.traffic.unwrap_or_default();
-            let requests = [
-                ("get", traffic.gets),
-                ("put", traffic.puts),
-                ("list", traffic.lists),
-                ("delete", traffic.deletes),
-            ];
-            for (kind, count) in requests {
-                *status.requests.entry(kind).or_default() += count;
-            }
-            status.failures += traffic.failures;
-            status.uploaded_bytes += traffic.uploaded_bytes;
-            status.downloaded_bytes += traffic.downloaded_bytes;
-            for group in report.groups.iter().filter(|group| includes(group)) {
-                let latest = groups.entry(group.group).or_insert(group);
-                if group.applied > latest.applied {
-                    *latest = group;
-                }
-            }
-        }
-        for group in groups.into_values() {
-            status.groups += 1;
-            if group.recalls {
-                status.recalling_groups += 1;
-            }
-            status.local_bytes += group.local_bytes;
-            status.tiered_bytes += group.payload_bytes;
-            status.objects += group.objects;
-            status.object_bytes += group.object_bytes;
-            status.unknown_objects += group.unknown_objects;
-            let losses = group.losses.clone().unwrap_or_default();
-            status.lost_bytes += losses.bytes;
-            status.lost_streams += losses.streams;
-            status
-                .lost
-                .extend(losses.named.into_iter().map(|lost| LostStream::of(group.group, lost)));
-        }
-        let moved_mib = (status.uploaded_bytes + status.downloaded_bytes) >> 20;
-        status.requests_per_gib = (status.requests.values().sum::<u64>() << 10).checked_div(moved_mib);
-        (!reports.is_empty()).then_some(status)
+/// The warnings about the bucket's content.
+fn content_warnings(tier: &Tier) -> Vec<String> {
+    let listed = tier.lost.iter().take(MAX_LISTED_STREAMS);
+    let mut warnings = Vec::from_iter(listed.map(|lost| format!("stream {:?}: {}", lost.stream, lost.describe())));
+    if tier.lost_bytes > 0 {
+        warnings.push(format!(
+            "the cold tier has lost {} of {}, which `weir cluster tier lost` lists: {LOSS_ADVICE}",
+            text::count(tier.lost_bytes, "byte"),
+            text::count(tier.lost_streams, "stream")
+        ));
     }
-
-    /// The warnings about the bucket's content.
-    fn warnings(&self) -> Vec<String> {
-        let listed = self.lost.iter().take(MAX_LISTED_STREAMS);
-        let mut warnings = Vec::from_iter(listed.map(|lost| format!("stream {:?}: {}", lost.stream, lost.describe())));
-        if self.lost_bytes > 0 {
-            warnings.push(format!(
-                "the cold tier has lost {} of {}, which `weir cluster tier lost` lists: {LOSS_ADVICE}",
-                text::count(self.lost_bytes, "byte"),
-                text::count(self.lost_streams, "stream")
-            ));
-        }
-        if self.is_contested {
-            warnings.push(CONTESTED.to_owned());
-        }
-        if self.unknown_objects > 0 {
-            warnings.push(format!(
-                "the cold tier keeps {} of another cluster with this id, such as a copy or this cluster before a \
+    if tier.is_contested {
+        warnings.push(CONTESTED.to_owned());
+    }
+    if tier.unknown_objects > 0 {
+        warnings.push(format!(
+            "the cold tier keeps {} of another cluster with this id, such as a copy or this cluster before a \
                  recovery. Once the other cluster is permanently shut down, run `weir cluster tier prune` to delete \
                  its objects",
-                text::count(self.unknown_objects, "object")
-            ));
-        }
-        warnings
+            text::count(tier.unknown_objects, "object")
+        ));
     }
+    warnings
 }
 
 impl Admin {
@@ -149,9 +106,9 @@ impl Admin {
     /// The whole cluster's tier, by the latest responses of the other nodes, which [`Admin::status`] refreshes. `None` if no
     /// node has a bucket or needs one.
     #[must_use]
-    pub fn tier(&self) -> Option<TierStatus> {
+    pub fn tier(&self) -> Option<Tier> {
         let (reports, nodes) = self.tier.reports();
-        let mut status = TierStatus::of(&reports, |_| true)?;
+        let mut status = sum_up(&reports, |_| true)?;
         if let Some(url) = Location::of(&reports, nodes).url() {
             status.url.clone_from(url);
         }
@@ -160,24 +117,24 @@ impl Admin {
 
     /// This node's requests, and the groups that it leads, for its metrics.
     #[must_use]
-    pub fn own_tier(&self) -> Option<TierStatus> {
+    pub fn own_tier(&self) -> Option<Tier> {
         // A partitioned leader would count the same data as its successor.
         let is_acknowledged = |group: u64| {
             let local = self.manager.group(group).and_then(|group| group.host.local());
             local.is_some_and(|local| local.replica.observer.is_acknowledged())
         };
-        TierStatus::of(&self.own_tier_report(), |group| {
+        sum_up(&self.own_tier_report(), |group| {
             group.leads && is_acknowledged(group.group)
         })
     }
 
     pub(super) fn tier_warnings(&self) -> Vec<String> {
         let (reports, count) = self.tier.reports();
-        let Some(status) = TierStatus::of(&reports, |_| true) else {
+        let Some(status) = sum_up(&reports, |_| true) else {
             return Vec::new();
         };
         let location = Location::of(&reports, count);
-        let mut warnings = status.warnings();
+        let mut warnings = content_warnings(&status);
         let mut others = self.upgrader.survey.latest();
         // A node that is still opening reports nothing.
         others.retain(|_, surveyed| !surveyed.is_starting || surveyed.settings.is_some() || surveyed.tier.is_some());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use serde::Serialize;
+use weir_admin_api::tier::{LostBlock, LostPage, TierCheck};
 use weir_budget::Client;
 use weir_meta::Command;
 use weir_proto::meta::Claim;
@@ -12,34 +12,11 @@ use weir_protocol::{Feature, StreamFault, StreamName};
 use weir_storage::features::tier::{self, ObjectId, Update};
 
 use super::{Admin, AdminError};
-use crate::backup::LostBlock;
 use crate::group::Group;
-use crate::tier::{GroupTier, LostStream, TierError, losses, lost_to_pb, scan_lost};
+use crate::tier::{GroupTier, TierError, losses, lost_from_pb, lost_to_pb, scan_lost};
 
 /// How many blocks a page of [`Admin::lost_blocks`] has.
 const PAGE_BLOCKS: usize = 10_000;
-
-/// A page of a group's lost streams.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct LostPage {
-    /// In the order of their names. A page may have none.
-    pub streams: Vec<LostStream>,
-    /// The name after which the next page begins; `None` after the last.
-    pub next: Option<String>,
-}
-
-/// What a comparison of a group's folder with its index has left unresolved.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct TierCheck {
-    /// The lost bytes that streams still need.
-    pub lost_bytes: u64,
-    /// How many streams have lost bytes.
-    pub lost_streams: u64,
-    /// Objects of another cluster with the same id, such as a copy or the one before a recovery.
-    pub unknown_objects: u64,
-}
 
 pub(super) fn failed(group: u64, error: impl Into<TierError>) -> AdminError {
     match error.into() {
@@ -114,7 +91,7 @@ impl Admin {
         let page = page.await.map_err(|fault| failed(group, fault))?;
         let streams = page.streams.into_iter().map(|lost| lost_to_pb(lost, usize::MAX));
         Ok(LostPage {
-            streams: streams.map(|lost| LostStream::of(group, lost)).collect(),
+            streams: streams.map(|lost| lost_from_pb(group, lost)).collect(),
             next: page.next.map(|name| name.to_string()),
         })
     }
@@ -129,7 +106,13 @@ impl Admin {
             .reader
             .read_after_barrier(move |store| tier::origins(store, &tier::lost_extents(store, after, PAGE_BLOCKS)?));
         let page = page.await.map_err(|fault| failed(group, fault))?;
-        Ok(page.into_iter().map(LostBlock::of).collect())
+        let blocks = page.into_iter().map(|extent| LostBlock {
+            stream_id: extent.stream_id,
+            start: extent.start,
+            end: extent.end,
+            checksum: extent.checksum,
+        });
+        Ok(blocks.collect())
     }
 
     /// Stores the blocks that a group has lost, out of [a batch](crate::BlockSearch::next_blocks), and returns their payload's

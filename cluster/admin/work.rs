@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytesize::ByteSize;
-use serde::Serialize;
+use weir_admin_api::work::{WorkEntry, WorkSummary};
 use weir_proto::control as pb;
 
 use super::Admin;
@@ -13,124 +13,83 @@ use crate::work::{Wait, WorkKind, seconds_left};
 /// Work that has started over this often gets a warning. The alert `WeirCopyStartsOver` has the same limit.
 const MANY_RESTARTS: u64 = 3;
 
-/// All long work of one kind.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct WorkSummary {
-    /// `copy`, `split`, `scrub`, `erasure` or `backup`.
-    pub kind: String,
-    /// Includes what the entries' nodes have finished since they last had no work of this kind.
-    pub done_bytes: u64,
-    /// An estimate, which is never below `done_bytes`.
-    pub total_bytes: u64,
-    /// Until the last node has finished. Absent without recent progress, and while an entry waits for more than its turn.
-    pub seconds_left: Option<u64>,
-    /// What is in progress or waits, by node.
-    pub entries: Vec<WorkEntry>,
+fn describe_entry(node: u64, entry: &pb::WorkEntry) -> WorkEntry {
+    let unless_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
+    WorkEntry {
+        node,
+        group: entry.group,
+        step: entry.step.clone(),
+        done_bytes: entry.done_bytes,
+        total_bytes: entry.total_bytes,
+        seconds_left: seconds_left(left_bytes(entry), entry.bytes_per_second),
+        waits_for: unless_empty(&entry.waits_for),
+        missing_bytes: entry.missing_bytes,
+        restarts: entry.restarts,
+        restart_reason: unless_empty(&entry.restart_reason),
+    }
 }
 
-/// One node's long work on one group.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct WorkEntry {
-    /// The node that works. For a copy, it is the one that receives the replica.
-    pub node: u64,
-    /// Absent if the work concerns the whole node.
-    pub group: Option<u64>,
-    /// A short name of the present step. Empty before the first one.
-    pub step: String,
-    /// Of the present step.
-    pub done_bytes: u64,
-    /// An estimate, which is never below `done_bytes`.
-    pub total_bytes: u64,
-    /// Absent without recent progress.
-    pub seconds_left: Option<u64>,
-    /// `turn`, `source` or `room`.
-    pub waits_for: Option<String>,
-    /// The free space that the node lacks, if the work waits for room.
-    pub missing_bytes: u64,
-    /// How often it has started over.
-    pub restarts: u64,
-    /// Why it last did.
-    pub restart_reason: Option<String>,
-}
-
-impl WorkEntry {
-    fn new(node: u64, entry: &pb::WorkEntry) -> Self {
-        let unless_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
-        Self {
-            node,
-            group: entry.group,
-            step: entry.step.clone(),
-            done_bytes: entry.done_bytes,
-            total_bytes: entry.total_bytes,
-            seconds_left: seconds_left(left_bytes(entry), entry.bytes_per_second),
-            waits_for: unless_empty(&entry.waits_for),
-            missing_bytes: entry.missing_bytes,
-            restarts: entry.restarts,
-            restart_reason: unless_empty(&entry.restart_reason),
-        }
-    }
-
-    fn is_blocked(&self) -> bool {
-        self.waits_for.as_ref().is_some_and(|wait| wait != Wait::Turn.name())
-    }
+fn is_blocked(entry: &WorkEntry) -> bool {
+    entry.waits_for.as_ref().is_some_and(|wait| wait != Wait::Turn.name())
 }
 
 fn left_bytes(entry: &pb::WorkEntry) -> u64 {
     entry.total_bytes.saturating_sub(entry.done_bytes)
 }
 
-impl WorkSummary {
-    /// Adds up the nodes' batches of one kind.
-    fn new(kind: String, batches: &[(u64, pb::WorkBatch)]) -> Self {
-        let mut summary = Self {
-            kind,
-            ..Self::default()
-        };
-        let mut slowest_node_seconds = None;
-        let mut bytes_per_second = 0;
-        for (node, batch) in batches {
-            let done: u64 = batch.entries.iter().map(|entry| entry.done_bytes).sum();
-            let left: u64 = batch.entries.iter().map(left_bytes).sum();
-            summary.done_bytes += batch.ended_bytes + done;
-            summary.total_bytes += batch.ended_bytes + done + left;
-            let entries = batch.entries.iter().map(|entry| WorkEntry::new(*node, entry));
-            summary.entries.extend(entries);
-            slowest_node_seconds = slowest_node_seconds.max(seconds_left(left, batch.bytes_per_second));
-            bytes_per_second += batch.bytes_per_second;
-        }
-        summary.entries.sort_by_key(|entry| entry.node);
-        if !summary.entries.iter().any(WorkEntry::is_blocked) {
-            // This also covers the nodes that have no speed yet, because they wait for the others.
-            let all_seconds = seconds_left(summary.total_bytes - summary.done_bytes, bytes_per_second);
-            summary.seconds_left = slowest_node_seconds.max(all_seconds);
-        }
-        summary
+/// Adds up the nodes' batches of one kind.
+fn sum_up(kind: String, batches: &[(u64, pb::WorkBatch)]) -> WorkSummary {
+    let mut summary = WorkSummary {
+        kind,
+        ..WorkSummary::default()
+    };
+    let mut slowest_node_seconds = None;
+    let mut bytes_per_second = 0;
+    for (node, batch) in batches {
+        let done: u64 = batch.entries.iter().map(|entry| entry.done_bytes).sum();
+        let left: u64 = batch.entries.iter().map(left_bytes).sum();
+        summary.done_bytes += batch.ended_bytes + done;
+        summary.total_bytes += batch.ended_bytes + done + left;
+        let entries = batch.entries.iter().map(|entry| describe_entry(*node, entry));
+        summary.entries.extend(entries);
+        slowest_node_seconds = slowest_node_seconds.max(seconds_left(left, batch.bytes_per_second));
+        bytes_per_second += batch.bytes_per_second;
     }
+    summary.entries.sort_by_key(|entry| entry.node);
+    if !summary.entries.iter().any(is_blocked) {
+        // This also covers the nodes that have no speed yet, because they wait for the others.
+        let all_seconds = seconds_left(summary.total_bytes - summary.done_bytes, bytes_per_second);
+        summary.seconds_left = slowest_node_seconds.max(all_seconds);
+    }
+    summary
+}
 
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
-        for entry in &self.entries {
-            let group = entry.group.map(|group| format!(" of group {group}"));
-            let work = format!("the {}{} on node {}", self.kind, group.unwrap_or_default(), entry.node);
-            if entry.missing_bytes > 0 {
-                let missing = ByteSize(entry.missing_bytes).display().si();
-                warnings.push(format!(
-                    "{work} waits for room: the disk needs {missing} more free space. Enlarge it, or delete streams"
-                ));
-            }
-            if let Some(reason) = &entry.restart_reason
-                && entry.restarts >= MANY_RESTARTS
-            {
-                let restarts = entry.restarts;
-                warnings.push(format!(
-                    "{work} has started over {restarts} times. The last reason: {reason}"
-                ));
-            }
+pub(super) fn warnings_of(summary: &WorkSummary) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for entry in &summary.entries {
+        let group = entry.group.map(|group| format!(" of group {group}"));
+        let work = format!(
+            "the {}{} on node {}",
+            summary.kind,
+            group.unwrap_or_default(),
+            entry.node
+        );
+        if entry.missing_bytes > 0 {
+            let missing = ByteSize(entry.missing_bytes).display().si();
+            warnings.push(format!(
+                "{work} waits for room: the disk needs {missing} more free space. Enlarge it, or delete streams"
+            ));
         }
-        warnings
+        if let Some(reason) = &entry.restart_reason
+            && entry.restarts >= MANY_RESTARTS
+        {
+            let restarts = entry.restarts;
+            warnings.push(format!(
+                "{work} has started over {restarts} times. The last reason: {reason}"
+            ));
+        }
     }
+    warnings
 }
 
 /// One summary for each kind. Each batch comes with its node.
@@ -139,9 +98,7 @@ fn summarize(batches: Vec<(u64, pb::WorkBatch)>) -> Vec<WorkSummary> {
     for (node, batch) in batches {
         by_kind.entry(batch.kind.clone()).or_default().push((node, batch));
     }
-    let summaries = by_kind
-        .into_iter()
-        .map(|(kind, batches)| WorkSummary::new(kind, &batches));
+    let summaries = by_kind.into_iter().map(|(kind, batches)| sum_up(kind, &batches));
     summaries.collect()
 }
 
@@ -244,7 +201,7 @@ mod tests {
     #[test]
     fn lack_of_room_and_many_restarts_are_warnings() {
         let board = Arc::<WorkBoard>::default();
-        let warnings = || summarize(vec![(3, board.report().remove(0))])[0].warnings();
+        let warnings = || warnings_of(&summarize(vec![(3, board.report().remove(0))])[0]);
         let copy = board.begin(WorkKind::Copy, Some(7));
         copy.wait(Wait::Source);
         for _ in 1..MANY_RESTARTS {

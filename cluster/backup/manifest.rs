@@ -9,9 +9,9 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use weir_admin_api::backup::BackupToken;
 use weir_bucket::Folder;
 use weir_journal::RealDisk;
-use weir_meta::{Command, MetaState, TokenInfo};
 
 use super::frames::{FrameError, Frames, HEAD_BYTES};
 use super::names::{FILE, UNFINISHED_FILE, group_name, number_of};
@@ -34,7 +34,7 @@ pub struct Manifest {
     pub groups: Vec<GroupFile>,
     /// The tokens of clients and operators. Backups from releases without tokens have none.
     #[serde(default)]
-    pub tokens: Vec<Token>,
+    pub tokens: Vec<BackupToken>,
 }
 
 /// What the manifest's file has beyond a [`Manifest`], which cannot get new fields. Older releases ignore it.
@@ -78,43 +78,6 @@ struct Contents<'a> {
     manifest: &'a Manifest,
     #[serde(flatten)]
     extras: Extras,
-}
-
-/// A token. It cannot be recreated, as only its owner knows its secret.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Token {
-    /// The token's name.
-    pub name: String,
-    /// SHA-256 of the token.
-    pub hash: [u8; 32],
-    /// What it allows.
-    pub grants: Vec<String>,
-    /// When it expires, in seconds since 1970.
-    pub expires_at: Option<u64>,
-}
-
-impl Token {
-    /// All tokens of a cluster.
-    #[must_use]
-    pub fn all(state: &MetaState) -> Vec<Self> {
-        let token = |(name, token): (&String, &TokenInfo)| Self {
-            name: name.clone(),
-            hash: token.hash,
-            grants: token.grants.clone(),
-            expires_at: token.expires_at,
-        };
-        state.tokens().iter().map(token).collect()
-    }
-
-    /// The command that creates this token in a new cluster.
-    pub(super) fn command(self) -> Command {
-        let token = TokenInfo {
-            hash: self.hash,
-            grants: self.grants,
-            expires_at: self.expires_at,
-        };
-        Command::CreateToken { name: self.name, token }
-    }
 }
 
 /// A group's file.
@@ -200,7 +163,7 @@ impl Manifest {
         begun_at: String,
         replication_factor: u32,
         groups: u64,
-        tokens: Vec<Token>,
+        tokens: Vec<BackupToken>,
     ) -> Result<Self, BackupError> {
         let check = |group| verify_group(backup, cluster, group, |_| {});
         let manifest = Self {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `frames` | the file format: a sequence of frames with checksums |
 //! | `manifest` | the file that is written last: without it a backup is incomplete |
+//! | `tokens` | the tokens in a manifest |
 //! | `stream` | a node streams a group's file to the client |
 //! | `objects` | the cold tier's objects in a group's file |
 //! | `survivors` | the plan of a backup without a majority: which replica each group's file is made of |
@@ -55,6 +56,7 @@ mod subscriptions;
 mod survivors;
 mod target;
 mod tier_copy;
+mod tokens;
 mod verify;
 
 use std::io;
@@ -66,19 +68,21 @@ use weir_storage::StorageError;
 pub use extract::{BackedUpStream, Extractor, Spool};
 pub(crate) use fit::{FitError, Fitter, remove_scratch};
 pub use latest::{CLOCK_TOLERANCE, Latest};
-pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
+pub use manifest::{GroupFile, Manifest, group_file, is_unfinished_part};
 pub use names::{ListedPoint, Retention, chain_of_file};
 pub(crate) use objects::Hold;
 pub use restore::{Restore, Restored, restore};
-pub use salvage::{BlockSearch, LostBlock};
+pub use salvage::BlockSearch;
 pub use scan::{LastSeen, Scan};
 pub use series::{
     AfterPoint, BackupState, Gap, Inventory, Keep, ListedBackup, NeedsKeep, Pruned, Restorable, ResumeError, Series,
     SeriesJob, Timeline,
 };
 pub(crate) use stream::{Origin, stream};
-pub use survivors::{SurvivorGroup, SurvivorSource, SurvivorsPlan};
+pub use survivors::SurvivorSource;
+pub(crate) use survivors::sources;
 pub use target::Target;
+pub use tokens::tokens_of;
 pub use verify::verify_group;
 
 /// Version of a backup's format.

@@ -299,7 +299,7 @@ fn fill_data_dir(
     }
 
     let tokens = manifest.tokens.iter().cloned();
-    commands.extend(tokens.map(|token| token.command().encode()));
+    commands.extend(tokens.map(|token| super::tokens::create_command(token).encode()));
     identity.restored = commands;
     let first_command = Command::Bootstrap(bootstrap.clone());
     identity.member = Some(Member {

@@ -1,39 +1,15 @@
 //! Searches a backup for the blocks that a cluster's bucket has lost. The backup may have them in objects or as rows.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use weir_admin_api::backup::LogHistory;
+use weir_admin_api::tier::LostBlock;
 use weir_bucket::Folder;
 use weir_storage::catalog::{self, Content};
 use weir_storage::features::tier::{Extent, OBJECT_BYTES, ObjectId, Pack, Salvage};
 
 use super::manifest::{GroupReader, Manifest};
-use super::points::{LogHistory, Pieces, Point, Wanted};
+use super::points::{Pieces, Point, Wanted};
 use super::{BackupError, objects};
-
-/// Identifies the content of a lost block of the cold tier.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct LostBlock {
-    /// The stream's id within its group.
-    pub stream_id: u64,
-    /// The block's first position in the stream.
-    pub start: u64,
-    /// The position after its last byte.
-    pub end: u64,
-    /// The block's checksum.
-    pub checksum: u32,
-}
-
-impl LostBlock {
-    pub(crate) fn of(extent: Extent) -> Self {
-        Self {
-            stream_id: extent.stream_id,
-            start: extent.start,
-            end: extent.end,
-            checksum: extent.checksum,
-        }
-    }
-}
 
 /// A search of one group's file for lost blocks.
 pub struct BlockSearch {

@@ -8,39 +8,7 @@ use weir_proto::meta::recovered_group::Source;
 use weir_protocol::slot::SLOTS;
 use weir_storage::features::split::SlotSet;
 
-use super::Token;
 use crate::split::{family_slots, slot_set};
-
-/// What a backup of the nodes that respond is made of.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct SurvivorsPlan {
-    /// The cluster's id.
-    pub cluster: String,
-    /// The nodes that respond.
-    pub survivors: Vec<u64>,
-    /// The others.
-    pub lost_nodes: Vec<u64>,
-    /// The groups of streams, in the order of their ids.
-    pub groups: Vec<SurvivorGroup>,
-    /// The groups that lack whole streams.
-    pub dropped_groups: Vec<u64>,
-    /// The tokens in the most recent state that a survivor has.
-    pub tokens: Vec<Token>,
-}
-
-/// One group of a [`SurvivorsPlan`].
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct SurvivorGroup {
-    /// Which replica it comes from, and what that lacks.
-    #[serde(flatten)]
-    pub plan: GroupPlan,
-    /// The node that makes its file.
-    pub node: u64,
-    /// What that node makes it of.
-    pub source: SurvivorSource,
-}
 
 /// What a node makes a group's file of. It needs to be told, as its own state of the cluster may be outdated.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -94,40 +62,31 @@ impl TryFrom<String> for Slots {
     }
 }
 
-impl SurvivorsPlan {
-    pub(crate) fn new(cluster: String, recovery: &RecoveryPlan) -> Self {
-        let state = &recovery.state;
-        let initial_table = assign_slots(state.groups().len() as u64);
-        let is_initial_table = state.cluster().map(|cluster| &cluster.slots) == initial_table.as_ref();
-        let any_survivor = recovery.survivors.first().copied().unwrap_or_default();
-        let mut groups = Vec::new();
-        for plan in recovery.groups.iter().filter(|plan| plan.group != 0) {
-            let slots = slot_set(&state.slots_of(GroupId(plan.group)));
-            let replica = source_replica(state, GroupId(plan.group));
-            let family = replica.map(|replica| family_slots(state, GroupId(replica.group)));
-            let family = family.unwrap_or_default();
-            let other_slots = SlotSet::of(|slot| family.contains(slot) && !slots.contains(slot));
-            groups.push(SurvivorGroup {
-                plan: plan.clone(),
-                node: plan.continues.map_or(any_survivor, |replica| replica.node),
-                source: SurvivorSource {
-                    replica,
-                    slots: Slots(slots),
-                    other_slots: Slots(other_slots),
-                    is_initial_table,
-                    lacks_streams: plan.loss >= Loss::SomeStreams,
-                },
-            });
-        }
-        Self {
-            cluster,
-            survivors: recovery.survivors.clone(),
-            lost_nodes: recovery.lost_nodes.clone(),
-            groups,
-            dropped_groups: recovery.dropped_groups(),
-            tokens: Token::all(state),
-        }
-    }
+/// For each group of streams in a recovery's plan: that group's plan, the node that makes its file, and what of.
+pub(crate) fn sources(recovery: &RecoveryPlan) -> impl Iterator<Item = (&GroupPlan, u64, SurvivorSource)> {
+    let state = &recovery.state;
+    let initial_table = assign_slots(state.groups().len() as u64);
+    let is_initial_table = state.cluster().map(|cluster| &cluster.slots) == initial_table.as_ref();
+    let any_survivor = recovery.survivors.first().copied().unwrap_or_default();
+    recovery.groups.iter().filter(|plan| plan.group != 0).map(move |plan| {
+        let slots = slot_set(&state.slots_of(GroupId(plan.group)));
+        let replica = source_replica(state, GroupId(plan.group));
+        let family = replica.map(|replica| family_slots(state, GroupId(replica.group)));
+        let family = family.unwrap_or_default();
+        let other_slots = SlotSet::of(|slot| family.contains(slot) && !slots.contains(slot));
+        let source = SurvivorSource {
+            replica,
+            slots: Slots(slots),
+            other_slots: Slots(other_slots),
+            is_initial_table,
+            lacks_streams: plan.loss >= Loss::SomeStreams,
+        };
+        (
+            plan,
+            plan.continues.map_or(any_survivor, |replica| replica.node),
+            source,
+        )
+    })
 }
 
 /// The replica that has a group's streams, by the state that a recovery has planned.

@@ -140,6 +140,7 @@ struct Opening {
     threads: Threads,
     peer_address: String,
     upgrade_after: Duration,
+    configured_nodes: usize,
     splits: SplitOptions,
     /// Whether the node was a member before this start.
     was_member: bool,
@@ -244,6 +245,7 @@ impl Opening {
             threads,
             peer_address: options.peer_address,
             upgrade_after: options.upgrade_after,
+            configured_nodes: options.nodes.len(),
             splits,
             was_member,
             force_marker,
@@ -589,6 +591,7 @@ impl Opening {
             streams: Arc::clone(&streams),
             subscriptions: Arc::clone(&subscriptions),
             upgrade_after: self.upgrade_after,
+            configured_nodes: self.configured_nodes,
         };
         Node {
             admin: tasks.spawn(&supervisor),

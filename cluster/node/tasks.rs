@@ -62,6 +62,7 @@ pub(super) struct Tasks {
     pub(super) streams: Arc<ClusterStreams>,
     pub(super) subscriptions: Arc<Service>,
     pub(super) upgrade_after: Duration,
+    pub(super) configured_nodes: usize,
 }
 
 impl Tasks {
@@ -176,6 +177,7 @@ impl Tasks {
             eraser: self.eraser,
             recoverer: self.recoverer,
             settings: self.node_state.settings,
+            configured_nodes: self.configured_nodes,
         });
         supervisor.spawn("readiness", admin.clone(), watch_start);
         admin

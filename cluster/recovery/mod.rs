@@ -32,8 +32,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use prost::Message as _;
-use serde::{Deserialize, Serialize};
 use thiserror::Error;
+use weir_admin_api::recovery::RecoveryRequest;
 use weir_consensus::peer::{Method, Peers};
 use weir_consensus::raft::Replica;
 use weir_meta::plan::{PlanError, RecoveryPlan};
@@ -51,33 +51,14 @@ use crate::tier::Tier;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What an operator asks of a recovery.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct RecoveryRequest {
-    /// Only makes the plan.
-    pub dry_run: bool,
-    /// The nodes that are lost. They must be exactly those that do not respond; a dry run may name none.
-    pub lost_nodes: Vec<u64>,
-    /// The groups that may lose whole streams.
-    pub drop_groups: Vec<u64>,
-    /// The node whose history counts where replicas conflict.
-    pub prefer: Option<u64>,
-    /// Makes a copy a cluster of its own, with a new id and a new folder in the bucket.
-    pub as_copy: bool,
-}
-
 /// The plan of a recovery, as it would be or was carried out.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
+#[derive(Debug, Clone)]
 pub struct RecoveryReport {
     /// Whether the survivors have taken the plan.
     pub is_applied: bool,
     /// How many recoveries the cluster has had with this one.
     pub count: u64,
     /// The plan.
-    #[serde(flatten)]
     pub plan: RecoveryPlan,
     /// The peer addresses of the survivors and the lost nodes, by node.
     pub peer_addresses: BTreeMap<u64, String>,

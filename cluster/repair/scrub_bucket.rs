@@ -6,7 +6,7 @@ use weir_proto::control::{self as pb, replica_problem::Kind};
 
 use super::Repairs;
 use crate::group::Group;
-use crate::tier::{self, LOSS_ADVICE, LostStream};
+use crate::tier::{self, LOSS_ADVICE, lost_from_pb};
 use crate::work::{WorkKind, WorkProgress};
 
 impl Repairs {
@@ -79,7 +79,7 @@ impl Repairs {
                 crate::text::count(more, "more stream")
             )
         });
-        let named = losses.named.into_iter().map(|lost| LostStream::of(group, lost));
+        let named = losses.named.into_iter().map(|lost| lost_from_pb(group, lost));
         let named = named.map(|lost| problem(Some(lost.stream.clone()), lost.describe()));
         named.chain(more.map(|cause| problem(None, cause))).collect()
     }

@@ -211,7 +211,7 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
 
     let _first = places[0].open(|_| {}).await.unwrap();
     eventually_async("the status names its files", || async {
-        let warnings = third.admin().health().warnings;
+        let warnings = third.admin().status().await.warnings;
         warnings.concat().contains(&format!("node {first} keeps the files"))
     })
     .await;

@@ -116,8 +116,8 @@ async fn blocked_leader_stays_until_others_have_majority() {
     let before = term();
     partition.block_port(&places[0].address);
     eventually_async("the node has noticed", || async {
-        let mut surveyed = admin.status().await.nodes.into_iter().filter_map(|node| node.surveyed);
-        surveyed.any(|node| node.trouble.contains("cannot connect"))
+        let mut troubles = admin.status().await.nodes.into_iter().filter_map(|node| node.trouble);
+        troubles.any(|trouble| trouble.contains("cannot connect"))
     })
     .await;
     tokio::time::sleep(Duration::from_secs(4)).await;

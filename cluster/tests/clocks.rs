@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use futures_util::future::join_all;
+use weir_admin_api::nodes;
 use weir_budget::Client;
-use weir_cluster::{Node, NodeStatus, SystemClock};
+use weir_cluster::{Node, SystemClock};
 use weir_protocol::{
     Clock, Consistency, Create, CreateStreamResult, HeadFailure, Lifetime, Payload, Timestamp, WriteOptions,
 };
@@ -104,8 +105,7 @@ async fn lone_start_with_wrong_clock_empties_no_stream() {
     .await;
     for node in &nodes {
         let status = node.admin().status().await;
-        let is_ahead =
-            |node: &NodeStatus| node.surveyed.as_ref().and_then(|said| said.clock_ahead_ms) > Some(DAY_MS / 2);
+        let is_ahead = |node: &nodes::Node| node.clock_ahead_ms.flatten() > Some(DAY_MS / 2);
         let ahead: Vec<u64> = status
             .nodes
             .iter()

@@ -308,9 +308,9 @@ async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
     };
     nodes.iter().for_each(|node| node.configure_repairs(options));
     eventually_async("the replica waits for room", || async {
-        let is_settled = admin.status().await.settled;
-        let mut warnings = admin.health().warnings.into_iter();
-        !is_settled && warnings.any(|warning| warning.contains("replicas wait for room"))
+        let status = admin.status().await;
+        let mut warnings = status.warnings.iter();
+        !status.settled && warnings.any(|warning| warning.contains("replicas wait for room"))
     })
     .await;
     assert_eq!(admin.repair_report().groups_without_room, 1);

@@ -35,7 +35,7 @@ async fn dead_node_replicas_move_within_zone_unless_disabled() {
     let (mut places, mut nodes) = in_zones(&["a", "a", "b", "c", "c"]).await;
     let admin = nodes[0].admin();
     let replicas = |node: usize| admin.nodes()[node].replicas;
-    let warnings = admin.health().warnings;
+    let warnings = admin.status().await.warnings;
     assert!(
         warnings.len() == 1 && warnings[0].contains("more nodes (5) than groups (3)"),
         "{warnings:?}"
@@ -63,7 +63,7 @@ async fn dead_node_replicas_move_within_zone_unless_disabled() {
     })
     .await;
     assert_eq!(replicas(3), 3);
-    assert!(admin.health().warnings[0].contains("node 5 has been unreachable"));
+    assert!(admin.status().await.warnings[0].contains("node 5 has been unreachable"));
     assert_eq!(read_all(&nodes[3], "kept", Consistency::Linearizable).await, "data");
 
     let returned = places[4].open(|options| options.zone = "c".to_owned()).await.unwrap();
@@ -78,7 +78,7 @@ async fn dead_node_replicas_move_within_zone_unless_disabled() {
 async fn zone_with_majority_causes_warning() {
     let (_places, nodes) = in_zones(&["a", "a", "b"]).await;
     assert_eq!(
-        nodes[2].admin().health().warnings,
+        nodes[2].admin().status().await.warnings,
         ["zone a holds a majority of the replicas in 3 of 3 groups: these groups stop if that zone fails"]
     );
 }

@@ -80,8 +80,8 @@ async fn append_to_all(node: &Node, streams: &[StreamName], bytes: usize) {
     }
 }
 
-fn disk_warnings(node: &Node) -> usize {
-    let warnings = node.admin().health().warnings;
+async fn disk_warnings(node: &Node) -> usize {
+    let warnings = node.admin().status().await.warnings;
     warnings.iter().filter(|text| text.contains("IOPS")).count()
 }
 
@@ -132,8 +132,7 @@ async fn new_streams_are_refused_at_the_limit_and_running_ones_go_on() {
             .await
             .unwrap();
     }
-    nodes[0].admin().status().await;
-    assert_eq!(disk_warnings(&nodes[0]), 1);
+    assert_eq!(disk_warnings(&nodes[0]).await, 1);
 
     disk.is_behind.store(false, Ordering::SeqCst);
     for node in &nodes {

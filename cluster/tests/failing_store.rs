@@ -169,7 +169,7 @@ async fn hung_store_makes_a_single_node_unready() {
     writer.abort();
     assert!(node.admin().is_ready().is_err());
     assert!(!node.admin().status().await.settled);
-    let warnings = node.admin().health().warnings;
+    let warnings = node.admin().status().await.warnings;
     assert!(
         warnings.iter().any(|warning| warning.contains("has applied nothing")),
         "{warnings:?}"

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use weir_admin_api::groups::Group;
+use weir_admin_api::recovery::RecoveryRequest;
 use weir_budget::Client;
-use weir_cluster::{Node, NodeOptions, OpenError, RecoveryRequest};
+use weir_cluster::{Node, NodeOptions, OpenError};
 use weir_protocol::WriteOptions;
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
@@ -91,9 +93,8 @@ async fn node_with_empty_disk_joins_as_new_node() {
     // It replaces the lost node, and gets the same data again.
     eventually_async("the new node hosts all groups", || async {
         let groups = node.admin().groups().await;
-        let on_new = |group: &weir_cluster::GroupStatus| {
-            group.change.is_none() && group.replicas.iter().any(|replica| replica.node == own.id)
-        };
+        let on_new =
+            |group: &Group| group.change.is_none() && group.replicas.iter().any(|replica| replica.node == own.id);
         groups.iter().all(|group| on_new(group) && group.replicas.len() == 3)
     })
     .await;
@@ -125,8 +126,10 @@ async fn listed_nodes_with_empty_disks_join_discovered_survivors() {
     lost.iter_mut().for_each(Place::wipe);
 
     let recover = async {
-        let mut request = RecoveryRequest::default();
-        request.dry_run = true;
+        let mut request = RecoveryRequest {
+            dry_run: true,
+            ..RecoveryRequest::default()
+        };
         let admin = survivors[0].admin();
         eventually_async("the three wait with empty disks", || async {
             let notes = admin.recover(request.clone()).await.unwrap().notes;

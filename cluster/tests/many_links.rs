@@ -194,7 +194,7 @@ async fn policy_limits_subscriptions_of_all_groups() {
         policy.policy.max_streams = Some(1);
         policy.each_child = each_child;
         policy.max_subscriptions = Some(limit);
-        nodes[0].admin().set_policy_with_options(&policy).await.unwrap();
+        nodes[0].admin().set_policy(&policy).await.unwrap();
     }
     for node in &nodes {
         eventually_async("the node knows the last policy", || async {

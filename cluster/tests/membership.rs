@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use weir_admin_api::groups::Group;
 use weir_budget::Client;
+use weir_cluster::Node;
 use weir_cluster::meta::{Command, GroupId, NodeId, StartMove};
-use weir_cluster::{GroupStatus, Node};
 use weir_protocol::{Consistency, WriteOptions};
 use weir_test_kit::wait::eventually_async;
 
 use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until_led};
 
-fn is_settled(groups: &[GroupStatus], replicas: usize) -> bool {
-    let settled = |group: &GroupStatus| {
+fn is_settled(groups: &[Group], replicas: usize) -> bool {
+    let settled = |group: &Group| {
         group.change.is_none()
             && group.leader.is_some()
             && group.replicas.len() == replicas

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use weir_admin_api::recovery::RecoveryRequest;
 use weir_budget::Client;
 use weir_cluster::meta::Slot;
 use weir_cluster::meta::plan::Loss;
-use weir_cluster::{AdminError, Node, RecoveryReport, RecoveryRequest};
+use weir_cluster::{AdminError, Node, RecoveryReport};
 use weir_protocol::{Consistency, WriteOptions};
 use weir_test_kit::wait::eventually_async;
 
@@ -51,8 +52,10 @@ async fn five() -> (Vec<Place>, Vec<Node>) {
 }
 
 async fn plan(node: &Node) -> RecoveryReport {
-    let mut request = RecoveryRequest::default();
-    request.dry_run = true;
+    let request = RecoveryRequest {
+        dry_run: true,
+        ..RecoveryRequest::default()
+    };
     node.admin().recover(request).await.unwrap()
 }
 
@@ -158,8 +161,10 @@ async fn group_without_replica_is_dropped_only_with_consent() {
     let planned = plan(&nodes[0]).await;
     assert_eq!(planned.dropped_groups.len(), 2);
     assert!(planned.plan.drops.concat().contains("sign webhooks"));
-    let mut request = RecoveryRequest::default();
-    request.lost_nodes = planned.plan.lost_nodes;
+    let mut request = RecoveryRequest {
+        lost_nodes: planned.plan.lost_nodes,
+        ..RecoveryRequest::default()
+    };
     let refusal = nodes[0].admin().recover(request.clone()).await.unwrap_err();
     assert!(refusal.to_string().contains("no surviving replica"), "{refusal}");
     assert_eq!(nodes[0].admin().refusal(), None);
@@ -183,11 +188,11 @@ async fn group_without_replica_is_dropped_only_with_consent() {
     // A later recovery does not forget them.
     nodes[1].admin().recover(RecoveryRequest::default()).await.unwrap();
     until_recovered(&nodes).await;
-    let health = nodes[1].admin().health();
-    let status = health.recovery.unwrap();
-    let dropped = Vec::from_iter(status.dropped_groups.iter().map(|dropped| dropped.group));
-    assert_eq!((status.count, dropped), (2, planned.dropped_groups));
-    assert!(health.warnings.iter().any(|warning| warning.contains("has dropped")));
+    let status = nodes[1].admin().status().await;
+    let recovery = status.recovery.unwrap();
+    let dropped = Vec::from_iter(recovery.dropped_groups.iter().map(|dropped| dropped.group));
+    assert_eq!((recovery.count, dropped), (2, planned.dropped_groups));
+    assert!(status.warnings.iter().any(|warning| warning.contains("has dropped")));
 }
 
 /// Without a leader, it cannot announce its address.

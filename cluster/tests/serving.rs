@@ -195,7 +195,7 @@ pub(crate) async fn limit_users(node: &Node, max_bytes: u64) {
     state.policy.prefix = "users/*".to_owned();
     state.policy.max_bytes = Some(max_bytes);
     state.each_child = true;
-    node.admin().set_policy_with_options(&state).await.expect("a policy");
+    node.admin().set_policy(&state).await.expect("a policy");
     eventually_async("the policy is in force", || async {
         let is_pending = node.admin().policies().await.expect("policies")[0].pending;
         !is_pending && node.admin().quota("users/nobody").await.is_some()

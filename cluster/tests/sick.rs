@@ -17,12 +17,11 @@ async fn until_status(node: &Node, status: &str) {
     eventually_async(status, || async { node.admin().node_health().status == status }).await;
 }
 
-/// Waits for a status with this warning, which must not be settled. One that lacks a node's response has neither.
+/// Waits for a status with this warning, which must not be settled.
 async fn until_warned(node: &Node, text: &str) {
     eventually_async(text, || async {
-        let is_settled = node.admin().status().await.settled;
-        let warnings = node.admin().health().warnings;
-        !is_settled && warnings.iter().any(|warning| warning.contains(text))
+        let status = node.admin().status().await;
+        !status.settled && status.warnings.iter().any(|warning| warning.contains(text))
     })
     .await;
 }

@@ -294,7 +294,7 @@ async fn growth_to_three_and_six_nodes_has_no_warning() {
             BTreeSet::from_iter(leaders.flatten()).len() == size && admin.status().await.settled
         })
         .await;
-        assert_eq!(nodes[0].admin().health().warnings, [""; 0]);
+        assert_eq!(nodes[0].admin().status().await.warnings, [""; 0]);
         assert_eq!(listed(&nodes[size - 1], "kept/").await.len(), STREAMS);
     }
 }

@@ -4,8 +4,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use weir_admin_api::work::{WorkEntry, WorkSummary};
 use weir_budget::Client;
-use weir_cluster::{Node, RepairOptions, WorkSummary};
+use weir_cluster::{Node, RepairOptions};
 use weir_protocol::WriteOptions;
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
@@ -66,7 +67,7 @@ async fn until_ended(node: &Node, kind: &str) {
 
 /// The other store is part of the whole from the start.
 fn assert_covers_both_stores(work: &WorkSummary) {
-    let is_queued_store = |entry: &&weir_cluster::WorkEntry| {
+    let is_queued_store = |entry: &&WorkEntry| {
         entry.waits_for.as_deref() == Some("turn") && entry.group.is_some() && entry.total_bytes > 0
     };
     assert_eq!(work.entries.iter().filter(is_queued_store).count(), 1, "{work:?}");
@@ -121,10 +122,7 @@ async fn backups_and_points_show_on_every_node_until_their_download_ends() {
     let (_places, nodes) = three().await;
     fill(&nodes[0]).await;
     let sender = nodes[0].admin().status().await.answered_by;
-    let shown_elsewhere = async || {
-        nodes[1].admin().status().await;
-        nodes[1].admin().health().work
-    };
+    let shown_elsewhere = async || nodes[1].admin().status().await.work;
 
     // Nobody reads these downloads, so they stand still after their first chunks.
     let mut file = Box::pin(nodes[0].admin().backup(2).await.unwrap());

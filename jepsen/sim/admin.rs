@@ -64,7 +64,7 @@ async fn execute(node: &Node, request: Request<Incoming>) -> Result<Value, Admin
         (Method::POST, "/v1/policies") => {
             let mut policy = PolicyState::from(parse(body).await?);
             policy.each_child = weir_cluster::parent_of_pattern(&policy.policy.prefix).is_some();
-            admin.set_policy_with_options(&policy).await?;
+            admin.set_policy(&policy).await?;
         }
         (Method::POST, "/v1/policies/delete") => admin.delete_policy(&parse(body).await?.prefix).await?,
         (_, path) => return Err(AdminError::Unknown(path.to_owned())),

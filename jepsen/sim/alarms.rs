@@ -147,7 +147,7 @@ impl Alarms {
             };
             let is_damaged = self.damaged.contains(&machine.number);
             let may_repair = is_damaged || self.filled.contains(&machine.number);
-            let has_false_problem = report.problems.iter().any(|problem| match problem.kind {
+            let has_false_problem = report.problems.iter().any(|problem| match problem.kind.as_str() {
                 "disk-full" | "lagging" => false,
                 "diverged" | "rolled-back" | "superseded" => self.reports.is_none(),
                 "interrupted" => !self.may_be_interrupted,

@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use weir_cluster::BackupToken;
-use weir_cluster::points::LogHistory;
 
 use crate::recovery::GroupPlan;
 
@@ -27,6 +25,16 @@ pub struct BeginPoint {
     /// The `history` of the point before.
     #[cfg_attr(test, schemars(with = "Option<crate::Object>"))]
     pub after: Option<LogHistory>,
+}
+
+/// Where a group's log stood at a point. Positions in streams mean the same bytes only while the log continues from there.
+/// Points store it in this form.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogHistory {
+    pub epoch: u64,
+    pub term: u64,
+    pub replica: u64,
+    pub index: u64,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -59,6 +67,17 @@ pub struct Position {
 pub struct BackupTokens {
     #[cfg_attr(test, schemars(with = "Vec<crate::Object>"))]
     pub tokens: Vec<BackupToken>,
+}
+
+/// A token, as backups store it. It cannot be recreated, as only its owner knows its secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupToken {
+    pub name: String,
+    /// SHA-256 of the token.
+    pub hash: [u8; 32],
+    pub grants: Vec<String>,
+    /// In seconds since 1970.
+    pub expires_at: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]

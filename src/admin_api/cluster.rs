@@ -11,7 +11,7 @@ use crate::repair::ReplicaProblem;
 use crate::tier::Tier;
 use crate::work::WorkSummary;
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Cluster"))]
 pub struct Status {
     pub cluster: String,
@@ -86,7 +86,7 @@ fn first_version() -> u32 {
     1
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct GroupSize {
     pub group: u64,
@@ -94,7 +94,7 @@ pub struct GroupSize {
     pub bytes: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LastPoint {
     pub completed_at: u64,
@@ -105,7 +105,7 @@ pub struct LastPoint {
     pub full_due_at: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LeaseWait {
     /// The node that waits.
@@ -119,7 +119,7 @@ pub struct LeaseWait {
     pub seconds: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Refused {
     pub node: u64,

@@ -8,7 +8,7 @@ pub struct Groups {
     pub groups: Vec<Group>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Group {
     pub id: u64,
@@ -36,7 +36,7 @@ pub struct Group {
     pub bytes: Option<u64>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Replica {
     pub id: u64,
@@ -46,7 +46,7 @@ pub struct Replica {
     pub lag: Option<u64>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Move {
     pub from_node: Option<u64>,
@@ -114,7 +114,7 @@ pub struct SplitAccepted {
     pub version: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Splits {
     /// The version of the state that this is from.
@@ -145,7 +145,7 @@ impl Splits {
     }
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CurrentSplit {
     pub group: u64,

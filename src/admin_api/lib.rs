@@ -1,4 +1,5 @@
-//! The admin API: its routes, requests and responses, for the server and the command line. The crate is internal.
+//! The admin API: its routes, requests and responses, for the cluster, the server and the command line. The crate is internal.
+//! The cluster builds its reports as these types, so the crate depends on no other part of Weir.
 //!
 //! | file | contents |
 //! |---|---|

@@ -12,7 +12,7 @@ pub struct Nodes {
     pub health: Health,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Node {
     pub id: u64,
@@ -48,14 +48,14 @@ fn presumed_to_answer() -> bool {
 }
 
 /// The cluster versions that a node supports.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Versions {
     pub oldest: u32,
     pub newest: u32,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Health {
@@ -70,7 +70,7 @@ impl Health {
 }
 
 /// How a node judges itself. Nodes that do not respond are left out.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeHealth {
     pub node: u64,
@@ -89,6 +89,11 @@ pub struct NodeHealth {
 impl NodeHealth {
     pub fn is_starting(&self) -> bool {
         self.status == "starting"
+    }
+
+    /// Whether it is stalled or cut off, so that requests should not wait for it to catch up.
+    pub fn is_out_of_contact(&self) -> bool {
+        matches!(self.status.as_str(), "cut-off" | "stalled")
     }
 
     pub fn is_sick(&self) -> bool {

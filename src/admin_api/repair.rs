@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReplicaProblem {
     pub node: u64,
@@ -62,7 +62,7 @@ pub struct Scrub {
     pub nodes: Vec<NodeScrub>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeScrub {
     pub node: u64,
@@ -89,7 +89,7 @@ pub struct Erase {
     pub id: Option<u64>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Erasure {
     pub id: u64,
@@ -98,7 +98,7 @@ pub struct Erasure {
     pub nodes: Vec<NodeErasure>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeErasure {
     pub node: u64,

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use weir_cluster::LostBlock;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Tier {
     pub url: String,
@@ -82,7 +81,7 @@ pub struct LostPage {
     pub next: Option<String>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LostStream {
     pub group: u64,
@@ -94,7 +93,26 @@ pub struct LostStream {
     pub forks: Vec<String>,
 }
 
-#[derive(Serialize, Deserialize)]
+impl LostStream {
+    /// A sentence without the stream's name.
+    pub fn describe(&self) -> String {
+        let ranges = self
+            .ranges
+            .iter()
+            .map(|range| format!("from offset {} to {}", range.from, range.until));
+        let forks = match (self.forks.as_slice(), self.deleted) {
+            ([], _) => String::new(),
+            (forks, true) => format!(", which is kept for the forks {forks:?}"),
+            (forks, false) => format!(", which the forks {forks:?} have inherited"),
+        };
+        format!(
+            "the bucket has lost the data {}{forks}",
+            Vec::from_iter(ranges).join(" and ")
+        )
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LostRange {
     pub from: String,
@@ -114,6 +132,19 @@ pub struct AfterBlock {
 pub struct LostBlocks {
     #[cfg_attr(test, schemars(with = "Vec<crate::Object>"))]
     pub blocks: Vec<LostBlock>,
+}
+
+/// Identifies the content of a lost block of the cold tier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostBlock {
+    /// The stream's id within its group.
+    pub stream_id: u64,
+    /// The block's first position in the stream.
+    pub start: u64,
+    /// The position after its last byte.
+    pub end: u64,
+    /// The block's checksum.
+    pub checksum: u32,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// All long work of one kind.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WorkSummary {
     /// `copy`, `split`, `scrub`, `erasure` or `backup`.
@@ -19,7 +19,7 @@ pub struct WorkSummary {
 }
 
 /// One node's long work on one group.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WorkEntry {
     /// For a copy, the node that receives the replica.

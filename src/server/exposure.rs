@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use weir_cluster::NodeStatus;
+use weir_admin_api::nodes::Node;
 
 use crate::config::{Bound, PeerTls, Switch};
 
@@ -44,7 +44,7 @@ fn open_ports(auth: Switch, peer_tls: PeerTls, bound: &Bound) -> Vec<OpenPort> {
 
 /// Whether the cluster has several nodes, and not all on this machine. A node that listens on loopback would be cut off from
 /// them.
-pub(crate) fn has_remote_peers(nodes: &[NodeStatus]) -> bool {
+pub(crate) fn has_remote_peers(nodes: &[Node]) -> bool {
     let in_use = nodes.iter().filter(|node| node.state != "removed");
     spans_machines(&in_use.map(|node| node.peer_address.as_str()).collect::<Vec<_>>())
 }

@@ -382,7 +382,7 @@ impl<'a> Process<'a> {
         let config = self.config;
         node.configure_repairs(config.repairs());
         config.warn_of_ignored_groups(node.admin().states().borrow().first_groups());
-        self.readiness.opened(node.admin(), config.nodes.len());
+        self.readiness.opened(node.admin());
         Supervisor::default().spawn("history", (node.admin(), self.metrics.clone()), admin::history::sample);
         if let Some(logins) = &self.logins {
             logins.follow(node.admin(), config.key_set());

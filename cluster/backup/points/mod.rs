@@ -40,6 +40,7 @@ mod write;
 use std::io;
 
 use thiserror::Error;
+use weir_admin_api::backup::LogHistory;
 use weir_bucket::{BucketError, Folder};
 use weir_storage::StorageError;
 
@@ -50,7 +51,7 @@ pub use self::copy::{GroupCopy, IncomingCatalog};
 pub(super) use self::manifest::PointManifest;
 pub(super) use self::read::{Pieces, Point, Wanted, WholeCatalogs};
 pub use self::verify::{VerifiedPoints, verify_points};
-pub use self::view::{LogHistory, PointView};
+pub use self::view::PointView;
 use super::folder::{PARALLEL_REQUESTS, in_parallel, subfolder};
 pub(super) use super::names::chain_of;
 use super::names::{ListedPoint, PACKS, POINTS};

@@ -9,7 +9,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures_util::future::{self, FutureExt as _};
 use futures_util::stream::Stream;
 use prost::Message as _;
-use serde::{Deserialize, Serialize};
+use weir_admin_api::backup::LogHistory;
 use weir_proto::raft as pb;
 use weir_storage::contract::{Export, ProducerTable};
 use weir_storage::features::tier::{Extent, Object, ObjectId};
@@ -30,36 +30,25 @@ const HOLD: Hold = Hold {
 /// More than any store has, and little enough that sums of estimates cannot overflow.
 const MAX_EXPORT_BYTES: u64 = 1 << 50;
 
-/// Where a group's log stood at a point. Positions in streams mean the same bytes only while the log continues from there.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogHistory {
-    pub(super) epoch: u64,
-    term: u64,
-    replica: u64,
-    index: u64,
+fn history_at(epoch: u64, entry: pb::LogId) -> LogHistory {
+    let leader = entry.leader.unwrap_or_default();
+    LogHistory {
+        epoch,
+        term: leader.term,
+        replica: leader.replica,
+        index: entry.index,
+    }
 }
 
-impl LogHistory {
-    fn new(epoch: u64, entry: pb::LogId) -> Self {
-        let leader = entry.leader.unwrap_or_default();
-        Self {
-            epoch,
-            term: leader.term,
-            replica: leader.replica,
-            index: entry.index,
-        }
-    }
-
-    /// Whether a log has this entry. `bounds` are the first and the last entry of each of its recent leaders.
-    fn is_in(self, epoch: u64, bounds: &[pb::LogId]) -> bool {
-        let bounds = Vec::from_iter(bounds.iter().map(|bound| Self::new(epoch, *bound)));
-        let leader = |entry: &Self| (entry.term, entry.replica);
-        let is_later = |entry: &Self| entry.index > self.index && leader(entry) > leader(&self);
-        // The replica may have forgotten the leader, and then knows only later ones.
-        let known = bounds.iter().rposition(|bound| leader(bound) == leader(&self));
-        let later = &bounds[known.map_or(0, |last| last + 1)..];
-        epoch == self.epoch && later.iter().all(is_later)
-    }
+/// Whether a log has the entry `earlier`. `bounds` are the first and the last entry of each of its recent leaders.
+fn has_entry(earlier: LogHistory, epoch: u64, bounds: &[pb::LogId]) -> bool {
+    let bounds = Vec::from_iter(bounds.iter().map(|bound| history_at(epoch, *bound)));
+    let leader = |entry: &LogHistory| (entry.term, entry.replica);
+    let is_later = |entry: &LogHistory| entry.index > earlier.index && leader(entry) > leader(&earlier);
+    // The replica may have forgotten the leader, and then knows only later ones.
+    let known = bounds.iter().rposition(|bound| leader(bound) == leader(&earlier));
+    let later = &bounds[known.map_or(0, |last| last + 1)..];
+    epoch == earlier.epoch && later.iter().all(is_later)
 }
 
 /// What a chain lacks of a group.
@@ -107,13 +96,13 @@ impl PointView {
     /// Where the group's log stands.
     #[must_use]
     pub fn history(&self) -> LogHistory {
-        LogHistory::new(self.epoch, self.bounds.last().copied().unwrap_or_default())
+        history_at(self.epoch, self.bounds.last().copied().unwrap_or_default())
     }
 
     /// Whether the group has come here from an earlier point, and was neither recovered nor rolled back.
     #[must_use]
     pub fn continues(&self, earlier: LogHistory) -> bool {
-        earlier.is_in(self.epoch, &self.bounds)
+        has_entry(earlier, self.epoch, &self.bounds)
     }
 
     /// A group's file without rows and objects.
@@ -233,7 +222,7 @@ mod tests {
 
     #[test]
     fn history_continues_unless_log_went_back() {
-        let earlier = LogHistory::new(0, entry((3, 7, 50)));
+        let earlier = history_at(0, entry((3, 7, 50)));
         for (case, bounds, continues) in [
             ("same leader", &[(2, 1, 1), (3, 7, 10), (3, 7, 60)][..], true),
             ("next leader", &[(3, 7, 10), (3, 7, 50), (4, 8, 51), (4, 8, 90)], true),
@@ -247,8 +236,8 @@ mod tests {
             ("term is won again", &[(2, 1, 1), (3, 8, 10), (3, 8, 90)], false),
         ] {
             let bounds = Vec::from_iter(bounds.iter().copied().map(entry));
-            assert_eq!(earlier.is_in(0, &bounds), continues, "{case}");
-            assert!(!earlier.is_in(1, &bounds), "{case}");
+            assert_eq!(has_entry(earlier, 0, &bounds), continues, "{case}");
+            assert!(!has_entry(earlier, 1, &bounds), "{case}");
         }
     }
 }

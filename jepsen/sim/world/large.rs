@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use weir_cluster::ErasureProgress;
+use weir_admin_api::repair::Erasure;
 use weir_cluster::meta::NodeId;
 
 use super::operator::POLL_MS;
@@ -285,7 +285,7 @@ impl World {
     }
 
     /// Without an `id`, begins an erasure.
-    fn poll_erasure(&mut self, node: usize, id: Option<u64>) -> Result<ErasureProgress, Violation> {
+    fn poll_erasure(&mut self, node: usize, id: Option<u64>) -> Result<Erasure, Violation> {
         let job = self.command(node, async move |admin| admin.erase(id).await);
         let progress = self.finish("an erasure shows its progress", job)?;
         trace::line(&format!("{progress:?}"));

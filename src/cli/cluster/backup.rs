@@ -9,14 +9,14 @@ use std::time::{Duration, SystemTime};
 
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
-use weir_admin_api::backup::RecordBackup;
+use weir_admin_api::backup::{BackupToken, RecordBackup};
 use weir_admin_api::cluster::Status;
 use weir_admin_api::groups::Group;
 use weir_admin_api::repair::ReplicaProblem;
 use weir_admin_api::routes;
 use weir_bucket::Folder;
 use weir_cluster::points::{Inventory, Pruned, SeriesJob};
-use weir_cluster::{BackupError, BackupTarget, BackupToken, GroupFile, Manifest, Series};
+use weir_cluster::{BackupError, BackupTarget, GroupFile, Manifest, Series};
 use weir_server::config;
 use weir_server::data_dir::create_files_private;
 use weir_server::exit::Exit;

@@ -10,9 +10,8 @@ use bytes::Bytes;
 use reqwest::{Response, StatusCode};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
-use weir_admin_api::backup::{Begin, BeginPoint, DownloadBegun, Position};
+use weir_admin_api::backup::{Begin, BeginPoint, DownloadBegun, LogHistory, Position};
 use weir_admin_api::routes;
-use weir_cluster::points::LogHistory;
 
 use super::api;
 use super::sources::retry_time;

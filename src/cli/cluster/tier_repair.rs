@@ -10,10 +10,12 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use weir_admin_api::cluster::Status;
 use weir_admin_api::groups::Group;
-use weir_admin_api::tier::{AfterBlock, AfterStream, BlocksRestored, LostBlocks, LostRange, LostStream, TierCheck};
+use weir_admin_api::tier::{
+    AfterBlock, AfterStream, BlocksRestored, LostBlock, LostBlocks, LostRange, LostStream, TierCheck,
+};
 use weir_admin_api::{Json, NoArguments, Route, routes};
 use weir_bucket::Folder;
-use weir_cluster::{BlockSearch, LostBlock, Manifest, Series};
+use weir_cluster::{BlockSearch, Manifest, Series};
 
 use super::api;
 use super::backup::folder;

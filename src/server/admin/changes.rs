@@ -7,7 +7,6 @@ use weir_admin_api::repair::{Erase, Erasure, Scrub};
 use weir_admin_api::{NoArguments, Route, routes};
 use weir_cluster::meta::{Command, GroupId, NodeId, ReplaceNode, ReplicaId, StartMove};
 
-use super::convert::Convert as _;
 use super::problem::{Code, Problem};
 use super::routing::{Call, Routes};
 
@@ -87,12 +86,12 @@ async fn set_auth(call: Call<routes::SetAuth>, request: SetAuth) -> Result<SetAu
 }
 
 async fn scrub(call: Call<routes::StartScrub>, _: NoArguments) -> Result<Scrub, Problem> {
-    let nodes = call.node()?.start_scrub().await.convert();
+    let nodes = call.node()?.start_scrub().await;
     Ok(Scrub { nodes })
 }
 
 async fn erase(call: Call<routes::Erase>, request: Erase) -> Result<Erasure, Problem> {
-    Ok(call.node()?.erase(request.id).await?.convert())
+    Ok(call.node()?.erase(request.id).await?)
 }
 
 async fn split(call: Call<routes::SplitGroup>, _: NoArguments) -> Result<SplitAccepted, Problem> {

@@ -26,7 +26,6 @@ use weir_budget::{Client, Cost, compute};
 use weir_cluster::points::PointView;
 
 use super::Admin;
-use super::convert::Convert as _;
 use super::problem::{Code, Problem};
 use super::routing::{Call, Routes, number};
 
@@ -66,7 +65,7 @@ async fn plan_survivors(
     if call.parts.extensions.get::<Login>().is_none() {
         plan.tokens.clear();
     }
-    Ok(plan.convert())
+    Ok(plan)
 }
 
 async fn full_file(State(admin): State<Admin>, Path(group): Path<String>) -> Result<Response, Problem> {

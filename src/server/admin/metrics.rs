@@ -10,8 +10,10 @@ use std::time::Duration;
 use axum::extract::{Extension, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
+use weir_admin_api::tier::Tier;
+use weir_admin_api::work::WorkSummary;
 use weir_cluster::meta::MetaState;
-use weir_cluster::{JournalStats, RepairReport, ReplicaReport, Report, TierStatus, WRITE_TIME_BOUNDS_US, WorkSummary};
+use weir_cluster::{JournalStats, RepairReport, ReplicaReport, Report, WRITE_TIME_BOUNDS_US};
 
 use super::Admin;
 use super::login::Administrator;
@@ -222,7 +224,7 @@ impl Lines {
         self.gauge("weir_backup_full_due_timestamp_seconds", help, point.full_due_at);
     }
 
-    fn object_storage(&mut self, tier: Option<&TierStatus>, backed_up_at: u64) {
+    fn object_storage(&mut self, tier: Option<&Tier>, backed_up_at: u64) {
         let help = "When the cluster's last backup was completed, or 0 if there has been no backup.";
         self.gauge("weir_backup_completed_timestamp_seconds", help, backed_up_at);
         let Some(tier) = tier else { return };
@@ -432,12 +434,13 @@ mod tests {
     use super::*;
 
     fn copies() -> WorkSummary {
-        let mut summary = WorkSummary::default();
-        summary.kind = "copy".to_owned();
-        summary.done_bytes = 30;
-        summary.total_bytes = 100;
-        summary.seconds_left = Some(7);
-        summary.entries = vec![Default::default(); 2];
+        let mut summary = WorkSummary {
+            kind: "copy".to_owned(),
+            done_bytes: 30,
+            total_bytes: 100,
+            seconds_left: Some(7),
+            entries: vec![Default::default(); 2],
+        };
         summary.entries[0].restarts = 2;
         summary.entries[1].missing_bytes = 9;
         summary
@@ -479,8 +482,8 @@ mod tests {
         lines.node_status("stalled", Some("disk-stalled"));
         lines.delays(Duration::from_millis(4500), Duration::from_millis(2));
         lines.round_trips(&[(2, Duration::from_micros(350))].into());
-        let mut tier = TierStatus::default();
-        tier.requests.insert("get", 4);
+        let mut tier = Tier::default();
+        tier.requests.insert("get".to_owned(), 4);
         lines.object_storage(Some(&tier), 1_798_000_000);
         lines.backup_points(&Default::default());
         lines.work(&[copies()]);

@@ -3,7 +3,6 @@
 //! | file | contents |
 //! |---|---|
 //! | `routing`, `request` | from the routes of `weir_admin_api` to their handlers; bodies and queries |
-//! | `convert` | from the cluster's reports to responses |
 //! | `cluster` | reading the state of the cluster |
 //! | `changes` | changing the cluster |
 //! | `recovery` | continuing with the surviving nodes |
@@ -30,7 +29,6 @@ mod browser;
 mod changes;
 mod cluster;
 mod console;
-mod convert;
 mod credentials;
 mod downloads;
 pub(crate) mod history;
@@ -88,7 +86,7 @@ pub(crate) enum Phase {
 #[derive(Clone, Default)]
 pub(crate) struct Readiness {
     phase: Arc<AtomicU8>,
-    node: Arc<OnceLock<(weir_cluster::Admin, usize)>>,
+    node: Arc<OnceLock<weir_cluster::Admin>>,
     front_end: Arc<OnceLock<FrontEnd>>,
 }
 
@@ -98,10 +96,10 @@ impl Readiness {
         self.phase.store(phase as u8, Ordering::Release);
     }
 
-    /// Makes the node available. `configured_nodes` is how many nodes its configuration lists for bootstrapping the cluster.
-    pub(crate) fn opened(&self, node: weir_cluster::Admin, configured_nodes: usize) {
+    /// Makes the node available.
+    pub(crate) fn opened(&self, node: weir_cluster::Admin) {
         // Only called once.
-        let _ = self.node.set((node, configured_nodes));
+        let _ = self.node.set(node);
     }
 
     /// Makes the client API available.
@@ -109,14 +107,9 @@ impl Readiness {
         self.front_end.get_or_init(|| front_end);
     }
 
-    /// How many nodes the configuration lists.
-    fn configured_nodes(&self) -> usize {
-        self.node.get().map_or(0, |(_, configured_nodes)| *configured_nodes)
-    }
-
     /// The node, once it is open.
     fn node(&self) -> Option<&weir_cluster::Admin> {
-        self.node.get().map(|(node, _)| node)
+        self.node.get()
     }
 
     fn phase(&self) -> Phase {

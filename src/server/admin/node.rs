@@ -3,7 +3,6 @@
 use weir_admin_api::nodes::Process;
 use weir_admin_api::routes;
 
-use super::convert::Convert as _;
 use super::problem::Problem;
 use super::routing::{Call, Routes};
 use crate::config::shared;
@@ -20,7 +19,10 @@ async fn node(call: Call<routes::GetNode>, _: ()) -> Result<Process, Problem> {
         os: std::env::consts::OS.to_owned(),
         arch: std::env::consts::ARCH.to_owned(),
         cpus: std::thread::available_parallelism().map_or(1, usize::from),
-        settings: settings.clone().convert(),
+        settings: settings
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), value.clone()))
+            .collect(),
         shared_settings: shared.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
     })
 }

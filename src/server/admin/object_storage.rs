@@ -11,7 +11,6 @@ use weir_admin_api::tier::{
 use weir_admin_api::{Empty, NoArguments, routes};
 use weir_protocol::StreamName;
 
-use super::convert::Convert as _;
 use super::problem::{Code, Problem};
 use super::request::Parsed;
 use super::routing::{Call, Routes};
@@ -68,8 +67,7 @@ async fn claim(call: Call<routes::ClaimTier>, _: NoArguments) -> Result<Empty, P
 }
 
 async fn check(call: Call<routes::CheckGroupTier>, _: NoArguments) -> Result<TierCheck, Problem> {
-    let checked = call.node()?.check_tier(call.id()?).await?;
-    Ok(checked.convert())
+    Ok(call.node()?.check_tier(call.id()?).await?)
 }
 
 async fn sweep(call: Call<routes::SweepGroupTier>, _: NoArguments) -> Result<Empty, Problem> {
@@ -88,8 +86,7 @@ async fn lost_streams(call: Call<routes::ListLostStreams>, query: Parsed<AfterSt
     let AfterStream { after } = query?;
     let after = after.as_deref().map(StreamName::new).transpose();
     let after = after.map_err(|error| Problem::new(Code::InvalidRequest, format!("after: {error}")))?;
-    let page = call.node()?.lost_streams(call.id()?, after).await?;
-    Ok(page.convert())
+    Ok(call.node()?.lost_streams(call.id()?, after).await?)
 }
 
 async fn lost_blocks(call: Call<routes::ListLostBlocks>, query: Parsed<AfterBlock>) -> Result<LostBlocks, Problem> {

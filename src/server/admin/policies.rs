@@ -1,12 +1,11 @@
 //! Retention and quotas by prefix.
 
-use weir_admin_api::policies::{self, Delete, Policies, PolicyChange, Set};
+use weir_admin_api::policies::{self, Delete, Policies, PolicyChange, Set, Totals};
 use weir_admin_api::routes;
 use weir_cluster::{Limits, Policy, PolicyState, parent_of_pattern};
 use weir_protocol::input::Input;
 
 use super::Admin;
-use super::convert::Convert as _;
 use super::problem::{Code, Problem};
 use super::routing::{Call, Routes};
 use super::usage::{self, DEFAULT_LIMIT, parse_prefix, refuse_mistake, render_prefix};
@@ -106,7 +105,7 @@ async fn set(call: Call<routes::SetPolicy>, request: Set) -> Result<PolicyChange
     if request.dry_run {
         return preview(&call.admin, &prefix.value, Some(&policy)).await;
     }
-    call.node()?.set_policy_with_options(&policy).await?;
+    call.node()?.set_policy(&policy).await?;
     Ok(PolicyChange::Done {
         prefix: render_prefix(&prefix.value),
     })
@@ -135,10 +134,13 @@ async fn delete(call: Call<routes::DeletePolicy>, request: Delete) -> Result<Pol
 async fn preview(admin: &Admin, prefix: &str, policy: Option<&PolicyState>) -> Result<PolicyChange, Problem> {
     let usage = admin
         .node()?
-        .preview_policy_with_options(prefix, policy, DEFAULT_LIMIT)
+        .preview_policy(prefix, policy, DEFAULT_LIMIT)
         .await
         .map_err(Problem::of_policy)?;
     let mut document = usage::render(prefix, &usage, DEFAULT_LIMIT);
-    document.drops = Some(usage.drops.convert());
+    document.drops = Some(Totals {
+        bytes: usage.drops.bytes,
+        streams: usage.drops.streams,
+    });
     Ok(PolicyChange::Preview(Box::new(document)))
 }

@@ -7,13 +7,11 @@ use weir_admin_api::tokens::{self, Create, Revoked, Token, Tokens};
 use weir_admin_api::{NoArguments, routes};
 use weir_auth::token::{PREFIX, SecretHash};
 use weir_auth::{Grant, Grants, OwnLimits, check_expiry};
-use weir_cluster::BackupToken;
 use weir_cluster::meta::{Command, MetaState, TokenInfo};
 use weir_http::bearer_token;
 use weir_protocol::Feature;
 
 use super::Admin;
-use super::convert::Convert as _;
 use super::problem::{Code, Problem};
 use super::routing::{Call, Routes};
 
@@ -44,7 +42,7 @@ async fn current_state(admin: &Admin) -> Result<Arc<MetaState>, Problem> {
 async fn backup(call: Call<routes::BackUpTokens>, _: ()) -> Result<BackupTokens, Problem> {
     let state = current_state(&call.admin).await?;
     Ok(BackupTokens {
-        tokens: BackupToken::all(&state),
+        tokens: weir_cluster::tokens_of(&state),
     })
 }
 
@@ -66,7 +64,12 @@ fn render(name: &str, token: &TokenInfo) -> Token {
         name: name.to_owned(),
         grants: grants_of(token),
         expires_at: token.expires_at,
-        limits: (limits != OwnLimits::default()).then(|| limits.convert()),
+        limits: (limits != OwnLimits::default()).then_some(tokens::OwnLimits {
+            max_requests: limits.max_requests,
+            max_bytes: limits.max_bytes,
+            max_live_reads: limits.max_live_reads,
+            max_creates: limits.max_creates,
+        }),
     }
 }
 

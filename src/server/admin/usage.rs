@@ -2,11 +2,10 @@
 
 use std::cmp::Reverse;
 
-use weir_admin_api::policies::{PrefixUsage, Quota, Usage, UsageQuery};
+use weir_admin_api::policies::{PrefixUsage, Quota, StreamUsage, Usage, UsageQuery};
 use weir_admin_api::routes;
 use weir_protocol::input::{self, Input};
 
-use super::convert::Convert as _;
 use super::problem::{Code, Problem};
 use super::request::Parsed;
 use super::routing::{Call, Routes};
@@ -87,9 +86,17 @@ pub(super) fn render(prefix: &str, usage: &weir_cluster::Usage, limit: u32) -> U
         streams: usage.total.streams,
         prefixes: prefixes.collect(),
         truncated: usage.truncated,
-        largest: usage.largest.clone().convert(),
-        busiest: usage.busiest.clone().convert(),
+        largest: usage.largest.iter().map(render_stream).collect(),
+        busiest: usage.busiest.iter().map(render_stream).collect(),
         quota: None,
         drops: None,
+    }
+}
+
+fn render_stream(stream: &weir_cluster::StreamUsage) -> StreamUsage {
+    StreamUsage {
+        name: stream.name.clone(),
+        bytes: stream.bytes,
+        bytes_per_minute: stream.bytes_per_minute,
     }
 }

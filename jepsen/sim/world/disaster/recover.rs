@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tokio::sync::oneshot::Receiver;
-use weir_cluster::{AdminError, RecoveryReport, RecoveryRequest};
+use weir_admin_api::recovery::RecoveryRequest;
+use weir_cluster::{AdminError, RecoveryReport};
 
 use super::super::{END_LIMIT_MS, World};
 use crate::disaster::ledger::{Progress, Recovery};
