@@ -76,12 +76,10 @@ mod work;
 pub use admin::{Admin, AdminError, NotReady, ProgressReport, RepairReport, ReplicaReport, Report};
 pub use background::Supervisor;
 pub use backup::{
-    BackupError, BackupState, BlockSearch, GroupFile, Latest as LatestBackup, ListedBackup, Manifest, Restore,
-    Restored, Series, SurvivorSource, Target as BackupTarget, group_file, is_unfinished_part, restore, tokens_of,
-    verify_group,
+    BackupError, BackupState, BlockSearch, GroupFile, Latest as LatestBackup, ListedBackup, Manifest, Provenance,
+    Restore, Restored, Series, SurvivorSource, Target as BackupTarget, tokens_of, verify_group,
 };
-/// What the `weir` program needs for backup points and for `restore-streams`. It is no stable interface.
-#[doc(hidden)]
+/// What the `weir` program needs for backup points and for `restore-streams`.
 pub mod points {
     pub use weir_storage::catalog::Stream;
 

@@ -26,15 +26,12 @@ const SPOOL_MEMORY_BYTES: usize = 64 << 20;
 /// A backup from which streams are read.
 pub struct Extractor {
     folder: Folder,
-    manifest: Manifest,
+    pub(super) manifest: Manifest,
     point: Option<Point>,
-    /// Never true of a point, so it holds for a whole chain.
-    pub(super) is_of_survivors: bool,
 }
 
 /// A stream that clients could see in a backup.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct BackedUpStream {
     /// Its record.
     pub stream: Stream,
@@ -77,12 +74,11 @@ impl Extractor {
     /// # Errors
     /// [`BackupError`].
     pub fn open(folder: &Folder) -> Result<Self, BackupError> {
-        let (manifest, extras) = Manifest::read_with_extras(folder)?;
+        let manifest = Manifest::read(folder)?;
         Ok(Self {
             folder: folder.clone(),
             manifest,
             point: Point::open(folder)?,
-            is_of_survivors: extras.is_of_survivors,
         })
     }
 

@@ -13,7 +13,6 @@ pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
 
 /// The result of [`super::Series::find_latest`]. It displays as its location, cluster, time and age.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Latest {
     /// The backup's folder.
     pub folder: Folder,
@@ -31,18 +30,16 @@ pub struct Latest {
 
 impl Latest {
     pub(super) fn read(folder: Folder, mut warnings: Vec<String>) -> Result<Self, BackupError> {
-        let (manifest, extras) = Manifest::read_with_extras(&folder)?;
+        let manifest = Manifest::read(&folder)?;
         let age = age(&manifest.begun_at, SystemTime::now());
         if age.is_none() {
             warnings.push("the backup's age is unknown, as its clock was ahead of this machine's".to_owned());
         }
-        if extras.is_of_survivors {
+        if manifest.provenance.is_of_survivors {
             warnings.push("this is a backup of survivors, so it may also lack writes from before it began".to_owned());
         }
         Ok(Self {
-            completed_at: extras
-                .completed_at
-                .and_then(|time| humantime::parse_rfc3339(&time).ok()),
+            completed_at: manifest.provenance.completed_at(),
             is_point: points::chain_of(&folder).is_some(),
             folder,
             manifest,

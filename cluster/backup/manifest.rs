@@ -16,7 +16,7 @@ use weir_journal::RealDisk;
 use super::frames::{FrameError, Frames, HEAD_BYTES};
 use super::names::{FILE, UNFINISHED_FILE, group_name, number_of};
 use super::points::{self, PointManifest};
-use super::{BackupError, FORMAT, failed, objects, verify_group};
+use super::{BackupError, FORMAT, failed, objects};
 use crate::disk::write_atomically;
 
 const TITLE: &str = "weir backup: group";
@@ -35,49 +35,45 @@ pub struct Manifest {
     /// The tokens of clients and operators. Backups from releases without tokens have none.
     #[serde(default)]
     pub tokens: Vec<BackupToken>,
+    /// How and when the backup was made.
+    #[serde(flatten)]
+    pub provenance: Provenance,
 }
 
-/// What the manifest's file has beyond a [`Manifest`], which cannot get new fields. Older releases ignore it.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+/// How and when a backup was made. Backups of early releases record none of this.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Extras {
-    /// Whether the cluster has required authentication of its nodes.
+pub struct Provenance {
+    /// Whether the cluster has required authentication of its nodes. One that is restored from the backup then warns if it has
+    /// none.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) had_auth: bool,
-    /// Whether it was made without a majority.
+    pub had_auth: bool,
+    /// Whether it was made without a majority, so that nobody takes its time for the time of its data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_of_survivors: bool,
+    pub is_of_survivors: bool,
     /// A time by which the backup was complete, in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) completed_at: Option<String>,
+    completed_at: Option<String>,
     /// When it began, to the microsecond.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) exactly_begun_at: Option<String>,
+    exactly_begun_at: Option<String>,
 }
 
-impl Extras {
-    pub(super) fn new(had_auth: bool, run: Range<SystemTime>) -> Self {
-        Self {
-            had_auth,
-            is_of_survivors: false,
-            completed_at: Some(humantime::format_rfc3339_micros(run.end).to_string()),
-            exactly_begun_at: Some(humantime::format_rfc3339_micros(run.start).to_string()),
-        }
+impl Provenance {
+    pub(super) fn set_run(&mut self, run: Range<SystemTime>) {
+        self.completed_at = Some(humantime::format_rfc3339_micros(run.end).to_string());
+        self.exactly_begun_at = Some(humantime::format_rfc3339_micros(run.start).to_string());
+    }
+
+    pub(super) fn completed_at(&self) -> Option<SystemTime> {
+        humantime::parse_rfc3339(self.completed_at.as_ref()?).ok()
     }
 
     /// From the backup's beginning until it was complete.
     pub(super) fn run(&self) -> Option<Range<SystemTime>> {
-        let parse = |time: &Option<String>| humantime::parse_rfc3339(time.as_ref()?).ok();
-        Some(parse(&self.exactly_begun_at)?..parse(&self.completed_at)?)
+        let begun_at = humantime::parse_rfc3339(self.exactly_begun_at.as_ref()?).ok()?;
+        Some(begun_at..self.completed_at()?)
     }
-}
-
-#[derive(Serialize)]
-struct Contents<'a> {
-    #[serde(flatten)]
-    manifest: &'a Manifest,
-    #[serde(flatten)]
-    extras: Extras,
 }
 
 /// A group's file.
@@ -90,18 +86,11 @@ pub struct GroupFile {
 }
 
 /// The path of a group's file in a backup.
-#[must_use]
-pub fn group_file(backup: &Path, group: u64) -> PathBuf {
+pub(crate) fn group_file(backup: &Path, group: u64) -> PathBuf {
     backup.join(group_name(group))
 }
 
 /// Whether this is a file that a backup writes before its manifest. A user's file of the same name is not.
-#[must_use]
-pub fn is_unfinished_part(path: &Path) -> bool {
-    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    is_unfinished(&Folder::directory(path.parent().unwrap_or(path)), name).unwrap_or(false)
-}
-
 pub(super) fn is_unfinished(folder: &Folder, name: &str) -> io::Result<bool> {
     if !name.starts_with("group-") {
         return Ok(name == UNFINISHED_FILE || number_of(name).is_some());
@@ -153,51 +142,23 @@ struct Sealed<'a> {
 }
 
 impl Manifest {
-    /// Verifies the files of `groups` groups that were written to `backup`. If all are intact, writes the manifest there.
-    ///
-    /// # Errors
-    /// [`BackupError`].
-    pub fn seal(
-        backup: &Path,
-        cluster: &str,
-        begun_at: String,
-        replication_factor: u32,
-        groups: u64,
-        tokens: Vec<BackupToken>,
-    ) -> Result<Self, BackupError> {
-        let check = |group| verify_group(backup, cluster, group, |_| {});
-        let manifest = Self {
-            cluster: cluster.to_owned(),
-            begun_at,
-            replication_factor,
-            groups: (1..=groups).map(check).collect::<Result<_, _>>()?,
-            tokens,
-        };
-        manifest.write(backup)?;
-        Ok(manifest)
-    }
-
-    /// Completes a backup whose group files are verified.
+    /// Completes a backup in a directory whose group files are verified.
     ///
     /// # Errors
     /// [`BackupError`].
     pub fn write(&self, backup: &Path) -> Result<(), BackupError> {
-        self.write_with(backup, Extras::default())
-    }
-
-    pub(super) fn write_with(&self, backup: &Path, extras: Extras) -> Result<(), BackupError> {
         for path in (1..=self.groups.len() as u64).map(|group| group_file(backup, group)) {
             File::open(&path)
                 .and_then(|file| file.sync_all())
                 .map_err(|source| failed(&path, source))?;
         }
         let path = backup.join(FILE);
-        let text = self.text(extras).map_err(|error| failed(&path, error.into()))?;
+        let text = self.text().map_err(|error| failed(&path, error.into()))?;
         write_atomically(&RealDisk, backup, FILE, &text).map_err(|source| failed(&path, source))
     }
 
-    pub(super) fn text(&self, extras: Extras) -> Result<Vec<u8>, serde_json::Error> {
-        let text = serde_json::to_string(&Contents { manifest: self, extras })?;
+    pub(super) fn text(&self) -> Result<Vec<u8>, serde_json::Error> {
+        let text = serde_json::to_string(self)?;
         let sealed = Sealed {
             format: FORMAT,
             crc32c: crc32c::crc32c(text.as_bytes()),
@@ -206,26 +167,13 @@ impl Manifest {
         serde_json::to_vec(&sealed)
     }
 
-    /// Reads the manifest of the backup in a directory.
-    ///
-    /// # Errors
-    /// [`BackupError`].
-    pub fn read(backup: &Path) -> Result<Self, BackupError> {
-        Self::read_in(&Folder::directory(backup))
-    }
-
     /// Reads the manifest of the backup in a directory or a bucket, or of the point at that path.
     ///
     /// # Errors
     /// [`BackupError`].
-    pub fn read_in(backup: &Folder) -> Result<Self, BackupError> {
-        Self::read_with_extras(backup).map(|(manifest, _)| manifest)
-    }
-
-    pub(super) fn read_with_extras(backup: &Folder) -> Result<(Self, Extras), BackupError> {
+    pub fn read(backup: &Folder) -> Result<Self, BackupError> {
         if let Some((chain, point)) = points::chain_of(backup) {
-            let point = PointManifest::read(&chain, &point)?;
-            return Ok((point.backup, point.extras));
+            return Ok(PointManifest::read(&chain, &point)?.backup);
         }
         let path = backup.path().join(FILE);
         let text = match backup.read(FILE) {
@@ -246,9 +194,7 @@ impl Manifest {
         if crc32c::crc32c(sealed.backup.get().as_bytes()) != sealed.crc32c {
             return Err(damaged("its checksum is wrong".to_owned()));
         }
-        let manifest = serde_json::from_str(sealed.backup.get()).map_err(unreadable)?;
-        let extras = serde_json::from_str(sealed.backup.get()).map_err(unreadable)?;
-        Ok((manifest, extras))
+        serde_json::from_str(sealed.backup.get()).map_err(unreadable)
     }
 }
 
@@ -320,6 +266,26 @@ impl GroupReader {
         BackupError::Damaged {
             path: self.path.clone(),
             what,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn manifest_keeps_its_stored_form() {
+        let head = r#"{"cluster":"c","begun_at":"2026-12-25T03:00:00Z","replication_factor":3,"groups":[],"tokens":[]"#;
+        let provenance = concat!(
+            r#","had_auth":true,"is_of_survivors":true,"completed_at":"2026-12-25T03:00:09.000000Z","#,
+            r#""exactly_begun_at":"2026-12-25T03:00:00.000001Z""#
+        );
+        for rest in ["", provenance] {
+            let stored = format!("{head}{rest}}}");
+            let manifest: Manifest = serde_json::from_str(&stored).unwrap();
+            assert_eq!(manifest.provenance.run().is_some(), !rest.is_empty());
+            assert_eq!(serde_json::to_string(&manifest).unwrap(), stored);
         }
     }
 }

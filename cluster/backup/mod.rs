@@ -68,10 +68,11 @@ use weir_storage::StorageError;
 pub use extract::{BackedUpStream, Extractor, Spool};
 pub(crate) use fit::{FitError, Fitter, remove_scratch};
 pub use latest::{CLOCK_TOLERANCE, Latest};
-pub use manifest::{GroupFile, Manifest, group_file, is_unfinished_part};
+pub(crate) use manifest::group_file;
+pub use manifest::{GroupFile, Manifest, Provenance};
 pub use names::{ListedPoint, Retention, chain_of_file};
 pub(crate) use objects::Hold;
-pub use restore::{Restore, Restored, restore};
+pub use restore::{Restore, Restored};
 pub use salvage::BlockSearch;
 pub use scan::{LastSeen, Scan};
 pub use series::{

@@ -141,7 +141,6 @@ impl Mark {
 
 /// A point in a listing. Points sort in the order in which they were taken.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct ListedPoint {
     /// Counts from 1 within a chain. Two jobs that run at once may use a number twice.
     pub number: u64,

@@ -27,7 +27,7 @@ use weir_storage::features::tier::{ObjectId, Update};
 use weir_storage::{Moment, RealFiles, StorageError};
 
 use super::forks::Forks;
-use super::manifest::{Extras, GroupReader, Manifest};
+use super::manifest::{GroupReader, Manifest};
 use super::points::Point;
 use super::subscriptions::Stores;
 use super::tier_copy::{self, TierCopy};
@@ -56,17 +56,8 @@ pub struct Restored {
     pub left_out: Vec<StreamName>,
 }
 
-/// Restores `backup` into the empty `data_dir`, which becomes the data directory of a new single-node cluster.
-///
-/// # Errors
-/// [`BackupError`]; then nothing is left in `data_dir`.
-pub fn restore(backup: &Path, data_dir: &Path) -> Result<Restored, BackupError> {
-    Restore::new(Folder::directory(backup)).run(data_dir)
-}
-
-/// A [`restore`] with options.
+/// What to restore, and for which node.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Restore {
     /// The backup, or the path of a point.
     pub backup: Folder,
@@ -87,19 +78,19 @@ impl Restore {
         }
     }
 
-    /// See [`restore`].
+    /// Restores the backup into the empty `data_dir`, which becomes the data directory of a new single-node cluster.
     ///
     /// # Errors
     /// [`BackupError`]; then nothing is left in `data_dir`.
     pub fn run(&self, data_dir: &Path) -> Result<Restored, BackupError> {
-        let (manifest, extras) = Manifest::read_with_extras(&self.backup)?;
+        let manifest = Manifest::read(&self.backup)?;
         let cluster = ClusterId(uuid::Uuid::new_v4().as_u128());
         let groups = manifest.groups.len() as u64;
         let mut copy = self
             .tier
             .as_ref()
             .map(|tier| TierCopy::new(tier, data_dir, cluster.to_string(), groups));
-        let restored = fill_data_dir(self, &manifest, extras, cluster, data_dir, &mut copy);
+        let restored = fill_data_dir(self, &manifest, cluster, data_dir, &mut copy);
         if restored.is_err() {
             // The directory may not exist yet. The next attempt removes whatever is left.
             let _ = fs::remove_dir_all(data_dir.join(GROUPS_DIR));
@@ -204,7 +195,6 @@ impl Restore {
 fn fill_data_dir(
     restore: &Restore,
     manifest: &Manifest,
-    extras: Extras,
     cluster: ClusterId,
     data_dir: &Path,
     copy: &mut Option<TierCopy<'_>>,
@@ -261,7 +251,7 @@ fn fill_data_dir(
         .ok_or_else(|| unusable(super::slots::INCONSISTENT.to_owned()))?;
     let mut commands = Vec::new();
     // Earlier releases do not record authentication, but only a node that has it hands out its tokens.
-    if extras.had_auth || !manifest.tokens.is_empty() {
+    if manifest.provenance.had_auth || !manifest.tokens.is_empty() {
         commands.push(Identity::auth_command());
     }
     commands.push(crate::streams::new_epoch().encode());

@@ -90,7 +90,6 @@ impl BlockSearch {
 
     /// Begins a search of a point for what trims have left of blocks, which is all that a point has of them. No checksum covers
     /// that, so the caller must check that the group continues the returned history. `None` unless it is a point with this group.
-    #[doc(hidden)]
     pub fn of_trimmed(
         backup: &Folder,
         group: u64,

@@ -18,7 +18,6 @@ use crate::limits::STEADY_LOG_INTERVAL;
 
 /// A stream in the last backup that has it. One that was created again under the same name is another stream.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct LastSeen {
     /// The stream.
     pub backed_up: BackedUpStream,
@@ -308,7 +307,8 @@ impl<'a> Scan<'a> {
                     backed_up: extractor.describe(index as u64 + 1, stream, &[&last.records, &self.earlier])?,
                     backup: last.number,
                     begun_at: last.begun_at,
-                    is_of_survivors: extractor.is_of_survivors,
+                    // Never true of a point, so it holds for a whole chain.
+                    is_of_survivors: extractor.manifest.provenance.is_of_survivors,
                     extractor: last.extractor,
                 };
                 missing.push(seen);

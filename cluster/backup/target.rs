@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use parking_lot::Mutex;
 use weir_bucket::{FileWriter, Folder};
 
-use super::manifest::{Extras, is_unfinished};
+use super::manifest::is_unfinished;
 use super::names::{FILE, UNFINISHED_FILE, group_name, group_of};
 use super::slots::Ownerships;
 use super::verify::verify;
@@ -21,8 +21,6 @@ pub struct Target {
     folder: Folder,
     claim: Claim,
     begun_at: SystemTime,
-    requires_auth: bool,
-    is_of_survivors: bool,
     /// The groups whose files this backup has stored, and so may replace.
     stored: Mutex<BTreeSet<u64>>,
     /// The slots of each group whose file is verified.
@@ -48,25 +46,9 @@ impl Target {
             folder,
             claim,
             begun_at: SystemTime::now(),
-            requires_auth: false,
-            is_of_survivors: false,
             stored: Mutex::default(),
             ownerships: Mutex::default(),
         })
-    }
-
-    /// Records whether the cluster requires authentication. One that is restored from the backup then warns if it has none.
-    #[must_use]
-    pub fn with_auth(mut self, requires_auth: bool) -> Self {
-        self.requires_auth = requires_auth;
-        self
-    }
-
-    /// Records that the backup is made without a majority, so that nobody takes its time for the time of its data.
-    #[must_use]
-    pub fn of_survivors(mut self) -> Self {
-        self.is_of_survivors = true;
-        self
     }
 
     /// Where the backup is written.
@@ -89,7 +71,7 @@ impl Target {
         file.map_err(|source| self.failed(source))
     }
 
-    /// Completes a group's file, and verifies what was stored: nodes of older releases send damaged data unchecked.
+    /// Completes a group's file, and verifies what was stored.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -115,32 +97,26 @@ impl Target {
         self.ownerships.lock().is_outdated(group, slots, has_children)
     }
 
-    /// Completes the backup.
+    /// Completes the backup, and fills in the times of `manifest`.
     ///
     /// # Errors
     /// [`BackupError`].
-    pub fn finish(&self, manifest: &Manifest) -> Result<(), BackupError> {
+    pub fn finish(&self, manifest: &mut Manifest) -> Result<(), BackupError> {
         // A caller may have written the files by other means.
         if self.ownerships.lock().len() == manifest.groups.len() && !self.is_whole() {
             return Err(self.failed(io::Error::other(super::slots::INCONSISTENT)));
         }
         self.check_files(manifest).map_err(|source| self.failed(source))?;
+        manifest.provenance.set_run(self.begun_at..SystemTime::now());
         if self.folder.is_bucket() {
             return self.put_manifest(manifest).map_err(|source| self.failed(source));
         }
-        manifest.write_with(self.folder.path(), self.extras())?;
+        manifest.write(self.folder.path())?;
         // The directory's own entry must be durable before older backups are removed. Its parent may be unreadable.
         if let Some(parent) = self.folder.parent() {
             let _ = File::open(parent.path()).and_then(|parent| parent.sync_all());
         }
         Ok(())
-    }
-
-    fn extras(&self) -> Extras {
-        Extras {
-            is_of_survivors: self.is_of_survivors,
-            ..Extras::new(self.requires_auth, self.begun_at..SystemTime::now())
-        }
     }
 
     /// Files that were verified hours ago may have been removed since.
@@ -158,7 +134,7 @@ impl Target {
 
     fn put_manifest(&self, manifest: &Manifest) -> io::Result<()> {
         let mut file = self.folder.create_new(FILE)?;
-        file.write_all(&manifest.text(self.extras())?)?;
+        file.write_all(&manifest.text()?)?;
         file.finish()?;
         // A backup that takes over writes its mark before it checks for a manifest, so one of the two detects the other.
         if !self.has_claim()? {

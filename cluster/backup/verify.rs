@@ -74,24 +74,11 @@ pub(super) fn verify_objects(
 }
 
 impl Manifest {
-    /// Verifies a group's file (see [`verify_group`]), and that it is the one that this manifest lists.
+    /// Verifies a group's file or its state at a point (see [`verify_group`]), and that it is the one that this manifest lists.
     ///
     /// # Errors
     /// [`BackupError`].
-    pub fn verify_group(&self, backup: &Path, group: u64, progress: impl FnMut(u64)) -> Result<(), BackupError> {
-        self.verify_group_in(&Folder::directory(backup), group, progress)
-    }
-
-    /// Verifies a group's file in a directory or a bucket, as [`Manifest::verify_group`] does.
-    ///
-    /// # Errors
-    /// [`BackupError`].
-    pub fn verify_group_in(
-        &self,
-        backup: &Folder,
-        group: u64,
-        mut progress: impl FnMut(u64),
-    ) -> Result<(), BackupError> {
+    pub fn verify_group(&self, backup: &Folder, group: u64, mut progress: impl FnMut(u64)) -> Result<(), BackupError> {
         if let Some(point) = Point::open(backup)? {
             let failed = |error| BackupError::of_import(error, backup.path(), backup.path());
             let mut verifier = ExportVerifier::default();

@@ -4,7 +4,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// A file of the console.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Asset {
     /// The file's media type.
     pub content_type: &'static str,

@@ -9,7 +9,6 @@ use weir_bucket::Folder;
 use weir_journal::RealDisk;
 
 use super::super::folder::{list_points, list_points_after, point_location, remove_backup};
-use super::super::manifest::Extras;
 use super::super::names::{self, FILE, Mark, UNFINISHED_FILE};
 use super::super::slots::{INCONSISTENT, Ownerships};
 use super::super::{BackupError, GroupFile, Manifest, Target, failed};
@@ -47,7 +46,7 @@ struct Groups {
     catalogs: BTreeMap<u64, Catalog>,
 }
 
-/// The result of [`crate::Series::resume_chain`].
+/// Whether a series has a chain that can be continued.
 pub enum Resumed {
     /// The chain that the next point belongs to.
     Chain(Box<Chain>),
@@ -159,7 +158,7 @@ impl Chain {
 
     /// Whether a pack is known to be missing.
     #[must_use]
-    pub fn lacks_packs(&self) -> bool {
+    pub(in super::super) fn lacks_packs(&self) -> bool {
         let packs = complete_packs(&self.folder, self.packs.files.clone());
         matches!(packs, Err(BackupError::Damaged { .. }))
     }
@@ -172,7 +171,7 @@ impl Chain {
 
     /// When a later full copy began that was unfinished when this chain was resumed.
     #[must_use]
-    pub fn successor_begun_at(&self) -> Option<SystemTime> {
+    pub(in super::super) fn successor_begun_at(&self) -> Option<SystemTime> {
         self.successor_begun_at
     }
 
@@ -225,28 +224,20 @@ impl Chain {
         self.unpublished_bytes
     }
 
-    /// Makes the accepted state a point, and fills in the groups of `manifest`. Returns the point and its path.
+    /// Makes the accepted state a point, and fills in the groups and the times of `manifest`. Returns the point and its path.
     ///
     /// # Errors
     /// If the point cannot be written, or its packs have been removed meanwhile.
-    pub fn publish(
-        &mut self,
-        manifest: &mut Manifest,
-        requires_auth: bool,
-    ) -> Result<(ListedPoint, Folder), PointError> {
+    pub fn publish(&mut self, manifest: &mut Manifest) -> Result<(ListedPoint, Folder), PointError> {
         let file = |group: &GroupPoint| GroupFile {
             bytes: group.payload_bytes,
             checksum: crc32c::crc32c(group.digest.as_bytes()),
         };
         manifest.groups = self.groups.points.values().map(file).collect();
         let point = ListedPoint::new(self.next_number(), SystemTime::now());
-        let contents = PointManifest {
-            format: FORMAT,
-            backup: manifest.clone(),
-            extras: Extras::new(requires_auth, self.accepted_begun_at..point.completed_at),
-            packs: self.packs.files.clone(),
-            groups: self.groups.points.values().cloned().collect(),
-        };
+        manifest.provenance.set_run(self.accepted_begun_at..point.completed_at);
+        let groups = self.groups.points.values().cloned().collect();
+        let contents = PointManifest::new(manifest.clone(), self.packs.files.clone(), groups);
         let points = subfolder(&self.folder, POINTS)?;
         let written = write_point(&points, &point.name, &contents);
         written.map_err(|source| failed(points.path(), source))?;

@@ -1,5 +1,6 @@
 //! A point's file: JSON in one compressed frame, as the list of packs grows with every point.
 
+use std::mem::take;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -7,17 +8,18 @@ use serde::{Deserialize, Serialize};
 use weir_bucket::Folder;
 
 use super::super::frames::{body_of, compressed_frame};
-use super::super::manifest::{Extras, Versioned};
+use super::super::manifest::{Provenance, Versioned};
 use super::super::{BackupError, Manifest};
 use super::pack::PackFile;
 use super::{FORMAT, ListedPoint, LogHistory, POINTS, damaged, subfolder, unreadable};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in super::super) struct PointManifest {
-    pub(super) format: u32,
+    format: u32,
     /// The size of a group is that of its payload.
     pub(in super::super) backup: Manifest,
-    pub(in super::super) extras: Extras,
+    /// Where the file has the provenance of `backup`. In memory, it is empty.
+    extras: Provenance,
     pub(super) packs: Vec<PackFile>,
     /// In the order of their ids.
     pub(super) groups: Vec<GroupPoint>,
@@ -53,12 +55,24 @@ pub(super) struct Span {
 }
 
 impl PointManifest {
+    pub(super) fn new(backup: Manifest, packs: Vec<PackFile>, groups: Vec<GroupPoint>) -> Self {
+        Self {
+            format: FORMAT,
+            backup,
+            extras: Provenance::default(),
+            packs,
+            groups,
+        }
+    }
+
     pub(in super::super) fn began_empty(&self) -> Option<bool> {
         self.groups.first().map(GroupPoint::began_empty)
     }
 
     pub(super) fn encode(&self) -> Result<Bytes, serde_json::Error> {
-        Ok(compressed_frame(&serde_json::to_vec(self)?))
+        let mut stored = self.clone();
+        stored.extras = take(&mut stored.backup.provenance);
+        Ok(compressed_frame(&serde_json::to_vec(&stored)?))
     }
 
     pub(in super::super) fn read(chain: &Folder, point: &ListedPoint) -> Result<Self, BackupError> {
@@ -69,6 +83,31 @@ impl PointManifest {
         let invalid = |error: serde_json::Error| damaged(&folder, name, error.to_string());
         let versioned: Versioned = serde_json::from_slice(&text).map_err(invalid)?;
         versioned.require(FORMAT, &folder.path().join(name))?;
-        serde_json::from_slice(&text).map_err(invalid)
+        let mut point: Self = serde_json::from_slice(&text).map_err(invalid)?;
+        point.backup.provenance = take(&mut point.extras);
+        Ok(point)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn point_keeps_its_stored_form() {
+        let stored = concat!(
+            r#"{"format":2,"backup":{"cluster":"c","begun_at":"","replication_factor":3,"groups":[],"tokens":[]},"#,
+            r#""extras":{"had_auth":true,"completed_at":"2026-12-25T03:00:09.000000Z"},"packs":[],"groups":[]}"#
+        );
+        let frame = compressed_frame(stored.as_bytes());
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join(POINTS)).unwrap();
+        let listed = ListedPoint::new(1, SystemTime::UNIX_EPOCH);
+        std::fs::write(dir.path().join(POINTS).join(&listed.name), &frame).unwrap();
+        let point = PointManifest::read(&Folder::directory(dir.path()), &listed).unwrap();
+        assert!(point.backup.provenance.had_auth);
+        assert_eq!(point.encode().unwrap(), frame);
     }
 }

@@ -62,7 +62,6 @@ pub(super) const FORMAT: u32 = 2;
 
 /// Why a point was not taken.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum PointError {
     /// The chain's folder cannot be read or written.
     #[error(transparent)]

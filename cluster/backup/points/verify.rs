@@ -18,7 +18,6 @@ use super::{ListedPoint, PARALLEL_REQUESTS, POINTS, chain_of, in_parallel};
 
 /// The result of [`verify_points`].
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct VerifiedPoints {
     /// The chain's folder.
     pub chain: PathBuf,

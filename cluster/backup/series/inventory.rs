@@ -19,7 +19,6 @@ use crate::backup::{BackupError, Manifest, failed};
 
 /// A backup in a listing.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct ListedBackup {
     /// The name of the backup's folder, or `backup.json` for a backup in the series' own folder.
     pub name: String,
@@ -63,7 +62,6 @@ pub(super) enum Scope {
 }
 
 /// A series as it was when it was listed.
-#[non_exhaustive]
 pub struct Inventory {
     pub(super) folder: Folder,
     pub(super) scope: Scope,
@@ -252,8 +250,8 @@ impl Inventory {
     }
 
     fn check_full_backup(&self, member: &Member, listed: &mut ListedBackup) -> Result<BackupState, BackupError> {
-        let (manifest, extras) = Manifest::read_with_extras(&self.folder_of(member)?)?;
-        listed.is_of_survivors = extras.is_of_survivors;
+        let manifest = Manifest::read(&self.folder_of(member)?)?;
+        listed.is_of_survivors = manifest.provenance.is_of_survivors;
         if member.is_unlisted {
             return Ok(BackupState::Unreadable("its files cannot be listed".to_owned()));
         }
@@ -312,20 +310,19 @@ fn list_subfolder(series: &Folder, name: &str) -> Result<Found, BackupError> {
 
 fn read_summary(location: &Folder) -> Result<Summary, BackupError> {
     let mut began_empty = None;
-    let (manifest, extras) = match names::chain_of(location) {
+    let manifest = match names::chain_of(location) {
         Some((chain, point)) => {
             let point = PointManifest::read(&chain, &point)?;
             began_empty = point.began_empty();
-            (point.backup, point.extras)
+            point.backup
         }
-        None => Manifest::read_with_extras(location)?,
+        None => Manifest::read(location)?,
     };
-    let parse = |time: &str| humantime::parse_rfc3339(time).ok();
     Ok(Summary {
-        begun_at: parse(&manifest.begun_at),
+        begun_at: humantime::parse_rfc3339(&manifest.begun_at).ok(),
         cluster: manifest.cluster,
-        completed_at: extras.completed_at.as_deref().and_then(parse),
-        run: extras.run(),
+        completed_at: manifest.provenance.completed_at(),
+        run: manifest.provenance.run(),
         began_empty,
     })
 }

@@ -21,7 +21,6 @@ const DEFAULT_FULL_EVERY: Duration = Duration::from_secs(86_400);
 
 /// A job's settings, and what it remembers of its series from one point to the next.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct SeriesJob {
     series: Folder,
     full_every: Duration,
@@ -34,7 +33,6 @@ pub struct SeriesJob {
 
 /// Why a job cannot begin a point.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum ResumeError {
     /// The series cannot be read.
     #[error(transparent)]
@@ -46,7 +44,6 @@ pub enum ResumeError {
 
 /// The result of [`SeriesJob::finish_point`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct AfterPoint {
     /// What was removed, and what the operator should know about the rest.
     pub pruned: Pruned,

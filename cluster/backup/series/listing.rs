@@ -10,7 +10,6 @@ use crate::backup::names::{self, FILE, Indexed, ListedPoint, Mark, PACKS, POINTS
 
 /// Whether a backup can be restored, as far as that shows without reading its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BackupState {
     /// It has every file of its manifest, in the right size.
     Complete,

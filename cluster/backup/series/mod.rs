@@ -45,8 +45,8 @@ pub use self::read::{Restorable, Timeline};
 use self::retention::Run;
 pub use self::retention::{Keep, NeedsKeep};
 pub use self::write::Pruned;
-use super::names::{self, Retention};
-use super::points::{Chain, Resumed};
+use super::names;
+use super::points::Chain;
 use super::{BackupError, Latest, Target};
 
 /// Backups of one cluster or several. Each method lists the series anew.
@@ -77,31 +77,6 @@ impl Series {
         Chain::begin(name, target, cluster, now)
     }
 
-    /// Finds a cluster's last chain, and checks that it has all its packs. `known` saves reading it, unless another job has added
-    /// a point.
-    ///
-    /// # Errors
-    /// If the series cannot be read.
-    pub fn resume_chain(&self, cluster: &str, known: Option<Chain>) -> Result<Resumed, BackupError> {
-        Inventory::load(&self.0)?.resume_chain(cluster, known)
-    }
-
-    /// All backups, in the order in which they began.
-    ///
-    /// # Errors
-    /// If the series cannot be listed.
-    pub fn list(&self) -> Result<Vec<ListedBackup>, BackupError> {
-        Ok(Inventory::load(&self.0)?.list())
-    }
-
-    /// The gaps that listings show.
-    ///
-    /// # Errors
-    /// If the series cannot be listed.
-    pub fn gaps(&self) -> Result<Vec<Gap>, BackupError> {
-        Ok(Inventory::open(&self.0)?.gaps())
-    }
-
     /// The folder of [`Series::find_latest`], or the series' own if it has no backup.
     ///
     /// # Errors
@@ -118,68 +93,26 @@ impl Series {
     /// # Errors
     /// If there is none, or its manifest cannot be read.
     pub fn find_latest(&self) -> Result<Latest, BackupError> {
-        self.find(None, None)?
+        Inventory::open(&self.0)?
+            .find(None, None)?
             .map_or_else(|| Latest::read(self.0.clone(), Vec::new()), Ok)
     }
 
-    /// As [`Series::find_latest`], among the backups and points that were complete by a time. `None` if all are later. Another
-    /// cluster's are taken only if `preferred_cluster` has none of those.
+    /// Keeps the backup `newest` and the complete ones before it, up to `copies` in all, and whatever a job that takes points
+    /// keeps. Removes the same cluster's older backups, and its unfinished ones before `newest`.
     ///
     /// # Errors
-    /// As [`Series::find_latest`].
-    pub fn find(&self, at: Option<SystemTime>, preferred_cluster: Option<&str>) -> Result<Option<Latest>, BackupError> {
-        Inventory::open(&self.0)?.find(at, preferred_cluster)
-    }
-
-    /// Keeps the backup `newest` and the complete ones before it, up to `keep` in all, and whatever a job that takes points
-    /// keeps. Removes the same cluster's older backups, and its unfinished ones before `newest`. Returns the names of the
-    /// removed backups.
-    ///
-    /// # Errors
-    /// If `newest` is not complete, which removes nothing, or if a file cannot be removed.
-    pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
-        self.prune_with_report(newest, keep)?.into_removed()
-    }
-
-    /// As [`Series::prune`], and says why backups stay.
-    #[doc(hidden)]
-    pub fn prune_with_report(&self, newest: &str, copies: usize) -> Result<Pruned, BackupError> {
+    /// If `newest` is not complete, which removes nothing.
+    pub fn prune(&self, newest: &str, copies: usize) -> Result<Pruned, BackupError> {
         Inventory::load(&self.0)?.prune(newest, Run::FullBackup { copies })
-    }
-
-    /// As [`Series::prune`], for the chain `newest`, which then records the retention.
-    #[doc(hidden)]
-    pub fn retain(&self, newest: &str, keep: Keep) -> Result<Vec<String>, BackupError> {
-        Inventory::load(&self.0)?
-            .prune(newest, Run::Point(keep))?
-            .into_removed()
-    }
-
-    /// The retention for a run without one, and how many of the cluster's finished backups no record covers.
-    #[doc(hidden)]
-    pub fn retention(&self, cluster: &str, default: Retention) -> Result<(Retention, usize), BackupError> {
-        Ok(retention::inherited(
-            &Inventory::load(&self.0)?.listing,
-            cluster,
-            default,
-        ))
     }
 
     /// Removes a cluster's interrupted full copies from a directory, where they take the room of the next one. Returns the name of
     /// one that is still running. A bucket has no locks to tell the two apart.
-    #[doc(hidden)]
     pub fn remove_interrupted(&self, cluster: &str) -> Result<Option<String>, BackupError> {
         if self.0.is_bucket() {
             return Ok(None);
         }
         Inventory::load(&self.0)?.remove_interrupted(cluster)
-    }
-
-    /// The last finished backup of another cluster.
-    #[doc(hidden)]
-    pub fn last_foreign(&self, cluster: &str) -> Result<Option<String>, BackupError> {
-        let listing = Inventory::load(&self.0)?.listing;
-        let foreign = listing.finished().rfind(|member| !member.is_of(cluster));
-        Ok(foreign.map(|member| member.name.clone()))
     }
 }

@@ -19,7 +19,6 @@ const UNLISTED: &str = "the folder cannot be listed, so it may have later backup
 
 /// The result of [`Inventory::timeline`].
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Timeline {
     /// The oldest comes first.
     pub backups: Vec<Restorable>,
@@ -33,7 +32,6 @@ pub struct Timeline {
 
 /// A full backup or a point, as a listing shows it.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Restorable {
     /// The backup's folder, or the path of the point's file.
     pub folder: Folder,

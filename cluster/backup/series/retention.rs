@@ -15,7 +15,6 @@ const DEFAULT_COPIES: usize = 7;
 
 /// The retention of a run that takes points.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub enum Keep {
     /// The operator has given this one. It replaces the record.
     Given(Retention),
@@ -33,7 +32,6 @@ impl Keep {
 /// A run without `--keep` would remove backups that an operator has kept so far.
 #[derive(Debug, Error)]
 #[error("the series has {0} backups of this cluster: use --keep to say how many to keep")]
-#[non_exhaustive]
 pub struct NeedsKeep(usize);
 
 /// The run after which a series is pruned.

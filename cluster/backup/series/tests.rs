@@ -7,8 +7,9 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::*;
-use crate::backup::names::{FILE, Mark, PACKS, POINTS};
-use crate::backup::{GroupFile, Manifest};
+use crate::backup::names::{FILE, Mark, PACKS, POINTS, Retention};
+use crate::backup::points::Resumed;
+use crate::backup::{GroupFile, Manifest, Provenance};
 
 const CLUSTER: &str = "1a2b3c4d-0000";
 
@@ -16,6 +17,13 @@ struct Home(TempDir);
 
 fn day(number: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_secs(number * 86_400)
+}
+
+/// The backups that a prune has removed. It must not have failed in any part.
+fn removed(pruned: Result<Pruned, BackupError>) -> Vec<String> {
+    let pruned = pruned.unwrap();
+    assert!(pruned.failures.is_empty(), "{pruned:?}");
+    pruned.removed
 }
 
 impl Home {
@@ -27,20 +35,25 @@ impl Home {
         Series(Folder::directory(self.0.path()))
     }
 
+    fn inventory(&self) -> Inventory {
+        Inventory::load(&self.series().0).unwrap()
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
     fn finish(target: &Target, at: SystemTime) {
         target.folder().write("group-1", b"data").unwrap();
-        let manifest = Manifest {
+        let mut manifest = Manifest {
             cluster: CLUSTER.to_owned(),
             begun_at: humantime::format_rfc3339_seconds(at).to_string(),
             replication_factor: 1,
             groups: vec![GroupFile { bytes: 4, checksum: 0 }],
             tokens: Vec::new(),
+            provenance: Provenance::default(),
         };
-        target.finish(&manifest).unwrap();
+        target.finish(&mut manifest).unwrap();
     }
 
     fn back_up(&self, at: SystemTime) -> String {
@@ -54,20 +67,14 @@ impl Home {
         let name = Series::name(CLUSTER, &humantime::format_rfc3339_seconds(at).to_string());
         Self::finish(&Target::begin(Folder::directory(&self.path(&name))).unwrap(), at);
         // Its manifest has no time of completion either.
-        Manifest::read(&self.path(&name))
-            .unwrap()
-            .write(&self.path(&name))
-            .unwrap();
+        let mut manifest = Manifest::read(&Folder::directory(&self.path(&name))).unwrap();
+        manifest.provenance = Provenance::default();
+        manifest.write(&self.path(&name)).unwrap();
         name
     }
 
     fn names(&self) -> Vec<String> {
-        self.series()
-            .list()
-            .unwrap()
-            .into_iter()
-            .map(|backup| backup.name)
-            .collect()
+        self.inventory().list().into_iter().map(|backup| backup.name).collect()
     }
 
     fn latest(&self) -> PathBuf {
@@ -102,7 +109,7 @@ fn order_follows_creation_across_clocks_and_releases() {
     let first = Series(Folder::directory(&home.path(FILE))).latest().unwrap();
     assert_eq!(first.path(), home.0.path());
 
-    assert_eq!(home.series().prune(&made[7], 2).unwrap().len(), 5);
+    assert_eq!(removed(home.series().prune(&made[7], 2)).len(), 5);
     assert_eq!(home.names(), [FILE, &made[6], &made[7]]);
 }
 
@@ -122,7 +129,7 @@ fn prune_counts_only_complete_backups() {
         let error = home.series().prune(broken, 1).unwrap_err().to_string();
         assert!(error.contains("no earlier backup is removed"), "{error}");
     }
-    assert_eq!(home.series().prune(&newest, 2).unwrap(), [&*unfinished, &oldest]);
+    assert_eq!(removed(home.series().prune(&newest, 2)), [&*unfinished, &oldest]);
     assert_eq!(home.names(), [&*intact, &lacks_file, &short, &garbled, &newer, &newest]);
     assert!(home.path(&oldest).join("notes").exists());
 
@@ -139,19 +146,24 @@ fn prune_keeps_both_count_and_time() {
         copies: 2,
         time: day(since).elapsed().unwrap(),
     };
-    let prune = |since| home.series().retain(&made[5], Keep::Given(retention(since))).unwrap();
+    let prune = |since| {
+        removed(
+            home.inventory()
+                .prune(&made[5], Run::Point(Keep::Given(retention(since)))),
+        )
+    };
     assert!(prune(0).is_empty());
     assert_eq!(prune(8), [&*made[1], &made[0]]);
     assert!(
-        home.series().prune(&made[5], 1).unwrap().is_empty(),
+        removed(home.series().prune(&made[5], 1)).is_empty(),
         "the time is recorded"
     );
     assert_eq!(prune(900), [&*made[3], &made[2]]);
     assert!(
-        home.series().prune(&made[5], 1).unwrap().is_empty(),
+        removed(home.series().prune(&made[5], 1)).is_empty(),
         "the count is recorded"
     );
-    let (recorded, _) = home.series().retention(CLUSTER, retention(0)).unwrap();
+    let (recorded, _) = retention::inherited(&home.inventory().listing, CLUSTER, retention(0));
     assert!(recorded.time < retention(899).time && home.names().len() == 2);
 }
 
@@ -166,12 +178,12 @@ impl Home {
     /// Adds a backup as a job would. Returns its name, and how many copies the series keeps from then on.
     fn retain(&self, at: u64, keep: Keep) -> (String, usize) {
         let name = self.back_up(day(at));
-        self.series().retain(&name, keep).unwrap();
+        removed(self.inventory().prune(&name, Run::Point(keep)));
         (name, self.retention().0.copies)
     }
 
     fn retention(&self) -> (Retention, usize) {
-        self.series().retention(CLUSTER, copies(7)).unwrap()
+        retention::inherited(&self.inventory().listing, CLUSTER, copies(7))
     }
 }
 
@@ -203,9 +215,9 @@ fn only_higher_retention_is_inherited() {
     let (original, target) = home.series().begin("99999999-0000", day(1)).unwrap();
     Home::finish(&target, day(1));
     home.back_up(day(2));
-    home.series().retain(&original, Keep::Given(copies(1))).unwrap();
+    removed(home.inventory().prune(&original, Run::Point(Keep::Given(copies(1)))));
     assert_eq!(home.retention(), (copies(7), 1));
-    home.series().retain(&original, Keep::Given(copies(30))).unwrap();
+    removed(home.inventory().prune(&original, Run::Point(Keep::Given(copies(30)))));
     assert_eq!(home.retention(), (copies(30), 1));
     fs::remove_file(home.path(&original).join("keep-30-0s")).unwrap();
     assert_eq!(home.retention(), (copies(30), 1));
@@ -215,7 +227,7 @@ fn only_higher_retention_is_inherited() {
 fn full_backup_raises_recorded_retention() {
     let home = Home::new();
     home.retain(1, Keep::Given(copies(1)));
-    home.series().prune(&home.back_up(day(2)), 30).unwrap();
+    removed(home.series().prune(&home.back_up(day(2)), 30));
     assert_eq!(home.retain(3, Keep::Recorded(copies(7))).1, 30);
     assert_eq!(home.names().len(), 3);
 }
@@ -224,7 +236,7 @@ fn full_backup_raises_recorded_retention() {
 fn lost_points_are_reported_without_an_earlier_chain() {
     let home = Home::new();
     let last = home.back_up(day(1));
-    let reason = || match home.series().resume_chain(CLUSTER, None).unwrap() {
+    let reason = || match home.inventory().resume_chain(CLUSTER, None).unwrap() {
         Resumed::Damaged(reason) => Some(reason),
         _ => None,
     };
@@ -273,7 +285,7 @@ fn interrupted_full_copy_is_removed_and_running_one_is_named() {
         fs::create_dir(home.path(name).join(PACKS)).unwrap();
         fs::write(home.path(name).join("packs/0000001-a"), "abc").unwrap();
     }
-    assert_eq!(home.series().list().unwrap()[1].bytes, 3);
+    assert_eq!(home.inventory().list()[1].bytes, 3);
     assert_eq!(
         home.series().remove_interrupted(CLUSTER).unwrap(),
         Some(running.clone())
@@ -288,7 +300,7 @@ fn prune_of_linked_backup_removes_only_link() {
     let [old, new] = [1, 2].map(|at| home.back_up(day(at)));
     fs::rename(home.path(&old), elsewhere.path(&old)).unwrap();
     std::os::unix::fs::symlink(elsewhere.path(&old), home.path(&old)).unwrap();
-    assert_eq!(home.series().prune(&new, 1).unwrap(), [&*old]);
+    assert_eq!(removed(home.series().prune(&new, 1)), [&*old]);
     assert_eq!((home.names(), elsewhere.names()), (vec![new], vec![old]));
 }
 
@@ -297,9 +309,9 @@ fn prune_keeps_later_and_running_backups() {
     let home = Home::new();
     let (slow, target) = home.series().begin(CLUSTER, day(9)).unwrap();
     let quick = home.back_up(day(1));
-    assert!(home.series().prune(&quick, 1).unwrap().is_empty());
+    assert!(removed(home.series().prune(&quick, 1)).is_empty());
     Home::finish(&target, day(9));
-    assert!(home.series().prune(&slow, 1).unwrap().is_empty());
+    assert!(removed(home.series().prune(&slow, 1)).is_empty());
     let _running = home.series().begin(CLUSTER, day(2)).unwrap();
     assert_eq!(home.latest(), home.path(&quick));
     assert!(home.series().find_latest().unwrap().warnings[0].contains("is unfinished"));
@@ -311,5 +323,5 @@ fn backup_that_has_lost_its_number_displaces_no_later_one() {
     let [oldest, middle] = [1, 2].map(|at| home.back_up(day(at)));
     fs::remove_file(home.path(&oldest).join("number-1")).unwrap();
     assert_eq!(home.latest(), home.path(&middle));
-    assert_eq!(home.series().prune(&home.back_up(day(3)), 2).unwrap(), [oldest]);
+    assert_eq!(removed(home.series().prune(&home.back_up(day(3)), 2)), [oldest]);
 }

@@ -20,7 +20,6 @@ const NOT_THE_SERIES: &str =
 
 /// What a prune has done.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Pruned {
     /// The names of the removed backups, the latest first.
     pub removed: Vec<String>,
@@ -28,15 +27,6 @@ pub struct Pruned {
     pub warnings: Vec<String>,
     /// What could not be removed or recorded. The next prune tries again.
     pub failures: Vec<BackupError>,
-}
-
-impl Pruned {
-    pub(super) fn into_removed(self) -> Result<Vec<String>, BackupError> {
-        match self.failures.into_iter().next() {
-            Some(error) => Err(error),
-            None => Ok(self.removed),
-        }
-    }
 }
 
 impl Inventory {

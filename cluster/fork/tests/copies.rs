@@ -6,9 +6,10 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 
 use super::*;
+use weir_bucket::Folder;
 use weir_subscription::{Acknowledgement, Config, Subscription};
 
-use crate::backup::{Manifest, group_file, restore};
+use crate::backup::{Manifest, Provenance, Restore, group_file, verify_group};
 
 async fn copy(world: &World, backup: &Path, number: u64) {
     let group = world.streams().router.groups()[usize::try_from(number).unwrap()].id();
@@ -20,9 +21,18 @@ async fn copy(world: &World, backup: &Path, number: u64) {
 /// A new cluster from the copies, and the forks that it lacks.
 async fn restored(world: &World, backup: &Path) -> (World, BTreeSet<StreamName>) {
     let cluster = world.node.admin().status().await.cluster;
-    Manifest::seal(backup, &cluster, String::new(), 1, GROUPS, Vec::new()).unwrap();
+    let files = (1..=GROUPS).map(|group| verify_group(backup, &cluster, group, |_| {}).unwrap());
+    let manifest = Manifest {
+        groups: files.collect(),
+        cluster,
+        begun_at: String::new(),
+        replication_factor: 1,
+        tokens: Vec::new(),
+        provenance: Provenance::default(),
+    };
+    manifest.write(backup).unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let restored = restore(backup, dir.path()).unwrap();
+    let restored = Restore::new(Folder::directory(backup)).run(dir.path()).unwrap();
     let node = open(dir.path(), &world.clock).await;
     let new = World {
         node,

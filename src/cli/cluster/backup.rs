@@ -16,7 +16,7 @@ use weir_admin_api::repair::ReplicaProblem;
 use weir_admin_api::routes;
 use weir_bucket::Folder;
 use weir_cluster::points::{Inventory, Pruned, SeriesJob};
-use weir_cluster::{BackupError, BackupTarget, GroupFile, Manifest, Series};
+use weir_cluster::{BackupError, BackupTarget, GroupFile, Manifest, Provenance, Series};
 use weir_server::config;
 use weir_server::data_dir::create_files_private;
 use weir_server::exit::Exit;
@@ -110,7 +110,6 @@ pub(super) async fn backup(
             BackupTarget::begin(given.clone()).map_err(|error| advise(error.into()))?,
         ),
     };
-    let target = target.with_auth(status.requires_auth);
     let mut sources = Sources::new(client, status.answered_by, &status.nodes).with_long_retries();
     let written = async {
         let files = Files {
@@ -121,7 +120,7 @@ pub(super) async fn backup(
         copy_groups(client, &mut sources, &files).await?;
         manifest.groups = files.written.into_inner().into_values().collect();
         manifest.tokens = tokens(&mut sources).await?;
-        Ok(target.finish(&manifest)?)
+        Ok(target.finish(&mut manifest)?)
     };
     if let Err(error) = written.await {
         target.abandon();
@@ -141,7 +140,7 @@ pub(super) async fn backup(
     let reported = report(json, &value, &text);
     // A closed stdout ends the command with code 0, so it must not skip this.
     if let Some(keep) = args.keep {
-        report_pruned(series.prune_with_report(&name, keep.get()))?;
+        report_pruned(series.prune(&name, keep.get()))?;
     }
     reported
 }
@@ -200,12 +199,15 @@ pub(super) fn begin_manifest(client: &ApiClient, status: &Status, now: SystemTim
         let cause = format!("the node at {} does not know its cluster yet; try again", client.url());
         return Err(ClientError::Unhealthy(cause));
     }
+    let mut provenance = Provenance::default();
+    provenance.had_auth = status.requires_auth;
     Ok(Manifest {
         cluster: status.cluster.clone(),
         begun_at: humantime::format_rfc3339_seconds(now).to_string(),
         replication_factor: status.replication_factor,
         groups: Vec::new(),
         tokens: Vec::new(),
+        provenance,
     })
 }
 

@@ -271,7 +271,7 @@ impl Job {
     async fn add_to(&mut self, contact: &Contact, chain: &mut Chain, keep: Keep) -> Result<ListedPoint, ClientError> {
         let mut manifest = contact.copy(chain).await?;
         let added_bytes = chain.unpublished_bytes();
-        let (point, location) = chain.publish(&mut manifest, contact.status.requires_auth)?;
+        let (point, location) = chain.publish(&mut manifest)?;
         let point_record = RecordBackup {
             point: Some(RecordPoint {
                 interval_seconds: self.every.map_or(0, |every| every.as_secs().max(1)),

@@ -41,9 +41,8 @@ pub(super) async fn backup(
         return Err(ClientError::Unhealthy(text.to_owned()));
     }
     manifest.tokens = std::mem::take(&mut plan.tokens);
-    let target = BackupTarget::begin(folder)?
-        .with_auth(status.requires_auth)
-        .of_survivors();
+    manifest.provenance.is_of_survivors = true;
+    let target = BackupTarget::begin(folder)?;
     let mut copied = Vec::new();
     let bar = BackupBar::new(plan.groups.iter().map(|group| (group.plan.group, None)));
     let written = async {
@@ -64,7 +63,7 @@ pub(super) async fn backup(
                 applied,
             });
         }
-        Ok(target.finish(&manifest)?)
+        Ok(target.finish(&mut manifest)?)
     };
     if let Err(error) = written.await {
         target.abandon();

@@ -242,7 +242,7 @@ fn search_order(group: &Group, groups: &[Group], backup_groups: u64) -> Vec<u64>
 
 pub(super) async fn repair(client: &ApiClient, from: &Path, json: bool) -> Result<(), ClientError> {
     let backup = Series(folder(from)?).latest()?;
-    let manifest = Manifest::read_in(&backup)?;
+    let manifest = Manifest::read(&backup)?;
     let (mut replicas, groups) = Replicas::of(client).await?;
     let before = replicas.check(&groups).await?;
     let mut restored = 0;

@@ -71,7 +71,7 @@ fn verify_selected(latest: &LatestBackup, gaps: Value, json: bool) -> Result<(),
     let mut progress = ProgressLine::new();
     let mut verified = 0;
     for group in 1..=manifest.groups.len() as u64 {
-        manifest.verify_group_in(backup, group, |bytes| {
+        manifest.verify_group(backup, group, |bytes| {
             verified += bytes;
             progress.show(format!("verified {} of {total}", size(verified)));
         })?;

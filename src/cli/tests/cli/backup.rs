@@ -275,7 +275,9 @@ fn restore_keeps_tokens() {
     };
     let advice = Printed::find(&serve(&backup).refused(11), "weir cluster restore");
     // Like a backup of an earlier release, it shows its authentication only by its tokens.
-    weir_cluster::Manifest::read(&backup).unwrap().write(&backup).unwrap();
+    let mut manifest = weir_cluster::Manifest::read(&weir_bucket::Folder::directory(&backup)).unwrap();
+    manifest.provenance = weir_cluster::Provenance::default();
+    manifest.write(&backup).unwrap();
     let said = run(&advice.fill("NEW", dir("new")).args()).ok();
     assert!(said.contains("--auth on"), "{said}");
     let complaint = serve(&dir("new")).refused(12);
