@@ -8,7 +8,7 @@ use weir_protocol::Feature;
 
 use super::status::trouble_of;
 use super::{Admin, AdminError};
-use crate::control::CommandError;
+use crate::control::{CommandError, in_use};
 use crate::replicas::calls::transfer_leadership;
 
 /// How long a transfer waits for its pin. It goes ahead without one, as it must work while the meta group has no leader.
@@ -26,7 +26,9 @@ impl Admin {
         let info = info.ok_or_else(|| AdminError::Unknown(format!("there is no group {group}")))?;
         let to = info.replica_on(NodeId(node));
         let to = to.ok_or_else(|| AdminError::Unknown(format!("group {group} has no replica on node {node}")))?;
-        let (status, nodes) = tokio::join!(self.group(&state, GroupId(group), info), self.surveyed_nodes(&state));
+        let survey = self.upgrader.survey.round(in_use(&state));
+        let (status, responses) = tokio::join!(self.group(&state, GroupId(group), info), survey);
+        let nodes = self.surveyed_nodes(&responses);
         let (Some(leader), Some(leader_node)) = (status.leader, status.leader_node) else {
             return Err(AdminError::Unavailable(format!(
                 "group {group} currently has no leader"

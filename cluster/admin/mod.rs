@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `status` | the status of the cluster, its nodes and its groups |
+//! | `settled` | the pure function that decides whether a node may be stopped |
 //! | `health` | unhealthy replicas, warnings, work that waits |
 //! | `work` | the progress of the nodes' long work |
 //! | `placement` | moves that wait for their turn or for room; commands whose moves would not fit |
@@ -38,6 +39,7 @@ mod retention;
 mod samples;
 mod scrub;
 mod settings;
+mod settled;
 mod shutdown;
 mod sizes;
 mod split;

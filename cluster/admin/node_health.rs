@@ -8,7 +8,7 @@ use weir_proto::control as pb;
 
 use super::Admin;
 use crate::control::assess;
-use crate::health::{Cause, Delays, Diagnosis, STALLED_SYNC};
+use crate::health::{Cause, Diagnosis, hung_sync};
 
 fn describe(node: u64, report: pb::HealthReport) -> NodeHealth {
     NodeHealth {
@@ -40,8 +40,17 @@ impl Admin {
     /// This node's status. Sends no requests.
     #[must_use]
     pub fn node_health(&self) -> NodeHealth {
+        describe(self.node.0, self.own_report())
+    }
+
+    pub(super) fn own_report(&self) -> pb::HealthReport {
         self.assess();
-        describe(self.node.0, self.manager.context().health.report(self.node.0))
+        self.manager.context().health.report(self.node.0)
+    }
+
+    /// Records whether the process accepts clients. While it does not, the cluster is not settled.
+    pub fn set_client_port_open(&self, is_open: bool) {
+        self.manager.context().health.set_client_port_open(is_open);
     }
 
     /// This node's progress. Sends no requests.
@@ -95,19 +104,6 @@ impl Admin {
         }
         warnings
     }
-
-    /// Whether a node is sick, full, catching up or stopping. All groups may be served then, but they would not survive another node's restart.
-    pub(super) fn has_broken_node(&self) -> bool {
-        self.reports().into_iter().any(|(node, (_, report))| {
-            let has = |cause: Cause| report.cause.as_deref() == Some(cause.name());
-            let is_failing = Cause::SICKNESSES.into_iter().any(has) || has(Cause::StorageHung) || has(Cause::Stopping);
-            is_failing
-                || has(Cause::CatchingUp)
-                || report.refuses_entries
-                || hung_sync(&report).is_some()
-                || describe(node, report).is_out_of_contact()
-        })
-    }
 }
 
 fn warning(node: u64, trouble: &str, report: &pb::HealthReport) -> Option<String> {
@@ -122,10 +118,4 @@ fn warning(node: u64, trouble: &str, report: &pb::HealthReport) -> Option<String
     }
     let is_hung = report.cause() == Cause::StorageHung.name();
     is_hung.then(|| format!("node {node} is {}: {}", report.status, report.detail()))
-}
-
-/// A node that no majority can replace keeps its status at first, so this goes by the measurement.
-fn hung_sync(report: &pb::HealthReport) -> Option<Duration> {
-    let sync = Delays::from_pb(report.progress.as_ref()?.delays.as_ref()?).sync;
-    (sync >= STALLED_SYNC).then_some(sync)
 }

@@ -27,17 +27,6 @@ impl Admin {
         self.state().auth() == Auth::Required
     }
 
-    /// Whether another node serves nobody, as it lacks the cluster's authentication.
-    pub(super) fn has_node_without_auth(&self) -> bool {
-        let mut reports = self
-            .upgrader
-            .survey
-            .latest()
-            .into_values()
-            .flat_map(|surveyed| surveyed.settings);
-        self.requires_auth() && reports.any(|settings| !settings.has_auth)
-    }
-
     /// Warns if this node serves without authentication although its data has had it, as a sole node may.
     pub(super) fn auth_warning(&self) -> Option<String> {
         let state = self.state();

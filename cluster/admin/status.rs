@@ -1,7 +1,12 @@
 //! The status of the cluster, its nodes and its groups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
+use backon::{ConstantBuilder, Retryable as _};
+use futures_util::future::join_all;
+use tokio::time::timeout;
 use weir_admin_api::cluster::{LastPoint, Status};
 use weir_admin_api::groups::{Group, Move, Replica};
 use weir_admin_api::nodes::{Node, Versions};
@@ -11,23 +16,33 @@ use weir_meta::plan::{meta_voters, necessary_moves, optional_moves};
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 
 use super::Admin;
-use crate::control::{ReplicaHealth as _, in_use};
+use super::settled::{Facts, NodeFacts, is_settled};
+use crate::control::{ReplicaHealth as _, Surveyed, in_use};
 use crate::replicas::calls::group_status;
-use crate::work::WorkKind;
+
+/// How long the status waits for a follower of the meta group, which learns of a commit only with its leader's next message.
+const APPLY_TIMEOUT: Duration = Duration::from_millis(500);
+const APPLY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The meta group, by the responses of its replicas.
+#[derive(Default)]
+struct MetaGroup {
+    /// The node that leads it, with a majority behind it.
+    leader_node: Option<u64>,
+    /// The replicas that have applied all that the leader had, by node.
+    current: BTreeMap<u64, ReplicaStatus>,
+}
 
 impl Admin {
     /// Status of the whole cluster, without the groups' sizes and the refused clients.
     pub async fn status(&self) -> Status {
+        // This comes first, so that the state and the nodes' reports are at least as recent as the meta group's leader.
+        let meta = self.meta_group().await;
+        let meta_leader = meta.leader_node;
         let state = self.state();
         let groups = self.groups().await;
-        let meta = self.meta_leader(&state).await;
-        let meta_leader = meta
-            .as_ref()
-            .and_then(|leader| leader.members.get(&leader.replica).copied());
-        // Right after the bootstrap only the first node votes, whatever the state intends.
-        let voters = BTreeSet::from_iter(state.meta_voters().iter().map(|replica| replica.0));
-        let has_all_voters = meta.is_some_and(|leader| leader.voters == [voters]);
-        let nodes = self.surveyed_nodes(&state).await;
+        let responses = self.upgrader.survey.round(in_use(&state)).await;
+        let nodes = self.surveyed_nodes(&responses);
         // Unfit leaders hand over their groups if they can. The groups that they keep accept no writes, or expire streams
         // by a wrong clock.
         let leaders = groups.iter().filter_map(|group| group.leader_node).chain(meta_leader);
@@ -37,17 +52,6 @@ impl Admin {
         let is_silent = |line: &&Replica| !line.answers || self.peers.reachability().is_silent(line.node);
         let silent_nodes: BTreeSet<u64> = replicas.filter(is_silent).map(|line| line.node).collect();
         let health = self.findings();
-        let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state), &self.reconciler.space(&state))
-            && health.problems.is_empty()
-            && !health.work.iter().any(|work| work.kind == WorkKind::Copy.name())
-            && !self.has_broken_node()
-            && has_all_voters
-            && state.recovery_step().is_none()
-            && !self.has_node_without_auth();
-        // A node that has joined meanwhile may call for moves or a split.
-        let is_stable = is_complete && !self.awaits_split(&state) && self.state().nodes() == state.nodes();
-        let is_served =
-            groups.iter().all(|group| group.leader.is_some()) && silent_nodes.is_empty() && unfit_leaders.is_empty();
         // Removed nodes count as joined, as the configuration may still list them.
         let missing_nodes = self.configured_nodes.saturating_sub(nodes.len());
         let splits = if self.is_splitting(&state) {
@@ -67,7 +71,6 @@ impl Admin {
                 .filter(|group| group.leader.is_none())
                 .map(|group| group.id)
                 .collect(),
-            settled: is_stable && is_served && missing_nodes == 0,
             silent_nodes: Vec::from_iter(silent_nodes),
             unfit_leaders: Vec::from_iter(unfit_leaders),
             moves: state.moves(),
@@ -89,15 +92,78 @@ impl Admin {
         if let Some(warning) = self.majority_warning(&status) {
             status.warnings.insert(0, warning);
         }
+        status.settled = is_settled(&Facts {
+            status: &status,
+            is_layout_changing: self.is_layout_changing(&state),
+            nodes: self.node_facts(&status, &state, &meta, responses),
+        });
         status
     }
 
-    /// The replica that leads the meta group and has a majority behind it.
-    async fn meta_leader(&self, state: &MetaState) -> Option<ReplicaStatus> {
-        let nodes = state.nodes().iter().filter(|(_, info)| info.state.in_use());
-        let calls = nodes.map(|(node, info)| group_status(&self.peers, 0, info.meta_replica.0, node.0));
-        let statuses = futures_util::future::join_all(calls).await;
-        majority_leader(statuses.iter().flatten()).cloned()
+    fn is_layout_changing(&self, state: &Arc<MetaState>) -> bool {
+        !is_placement_done(&self.repairs.without_dead_nodes(state), &self.reconciler.space(state))
+            || self.awaits_split(state)
+            // A node that has joined meanwhile may call for moves or a split.
+            || self.state().nodes() != state.nodes()
+    }
+
+    fn node_facts(
+        &self,
+        status: &Status,
+        state: &MetaState,
+        meta: &MetaGroup,
+        mut responses: BTreeMap<u64, Surveyed>,
+    ) -> Vec<NodeFacts> {
+        // Right after the bootstrap only the first node votes, whatever the state intends.
+        let voters = [BTreeSet::from_iter(state.meta_voters().iter().map(|replica| replica.0))];
+        let counts = |node: &&Node| node.id == self.node.0 || in_use(state).any(|(id, _)| id == node.id);
+        let facts = status.nodes.iter().filter(counts).map(|node| NodeFacts {
+            is_expected: node.replicas > 0 || node.votes_in_meta_group || node.answers,
+            knows_state: meta
+                .current
+                .get(&node.id)
+                .is_some_and(|replica| replica.voters == voters),
+            report: if node.id == self.node.0 {
+                Some(self.own_report())
+            } else {
+                let response = responses.remove(&node.id).filter(|response| response.uuid == node.uuid);
+                response.and_then(|response| response.health)
+            },
+        });
+        facts.collect()
+    }
+
+    async fn meta_group(&self) -> MetaGroup {
+        let state = self.state();
+        let members = state.nodes().iter().filter(|(_, info)| info.state.in_use());
+        let calls = members.map(|(node, info)| async {
+            Some((node.0, group_status(&self.peers, 0, info.meta_replica.0, node.0).await?))
+        });
+        let replicas = BTreeMap::from_iter(join_all(calls).await.into_iter().flatten());
+        let Some(leader) = majority_leader(replicas.values()).cloned() else {
+            return MetaGroup::default();
+        };
+        let waits = replicas
+            .into_iter()
+            .map(|(node, replica)| self.await_applied(node, replica, leader.applied));
+        MetaGroup {
+            leader_node: leader.members.get(&leader.replica).copied(),
+            current: join_all(waits).await.into_iter().flatten().collect(),
+        }
+    }
+
+    /// A node with the status of its replica of the meta group, if that has applied the entry `index`, or does so soon. Without
+    /// the wait, a cluster whose state changes several times a second would never be settled.
+    async fn await_applied(&self, node: u64, replica: ReplicaStatus, index: u64) -> Option<(u64, ReplicaStatus)> {
+        if replica.applied >= index {
+            return Some((node, replica));
+        }
+        let poll = || async {
+            let status = group_status(&self.peers, 0, replica.replica, node).await;
+            status.filter(|status| status.applied >= index).ok_or(())
+        };
+        let pauses = ConstantBuilder::new().with_delay(APPLY_PAUSE).without_max_times();
+        Some((node, timeout(APPLY_TIMEOUT, poll.retry(pauses)).await.ok()?.ok()?))
     }
 
     /// The nodes, without what they report about themselves.
@@ -143,10 +209,9 @@ impl Admin {
         state.nodes().iter().map(describe).collect()
     }
 
-    /// The nodes, with what they report about themselves now.
-    pub(super) async fn surveyed_nodes(&self, state: &MetaState) -> Vec<Node> {
+    /// The nodes, with what they have reported about themselves in a survey.
+    pub(super) fn surveyed_nodes(&self, responses: &BTreeMap<u64, Surveyed>) -> Vec<Node> {
         let mut nodes = self.nodes();
-        let responses = self.upgrader.survey.round(in_use(state)).await;
         let own_error_ms = self.manager.context().time.error_ms();
         for node in &mut nodes {
             let (program, versions, clock_ahead_ms, trouble) = match responses.get(&node.id) {
@@ -180,7 +245,7 @@ impl Admin {
         let _guard = self.status_queries.lock().await;
         let state = self.state();
         let calls = state.groups().iter().map(|(id, info)| self.group(&state, *id, info));
-        futures_util::future::join_all(calls).await
+        join_all(calls).await
     }
 
     pub(super) async fn group(&self, state: &MetaState, id: GroupId, info: &weir_meta::GroupInfo) -> Group {
@@ -188,7 +253,7 @@ impl Admin {
         let calls = replicas
             .iter()
             .map(|replica| group_status(&self.peers, id.0, replica.id.0, replica.node.0));
-        let statuses: Vec<Option<ReplicaStatus>> = futures_util::future::join_all(calls).await;
+        let statuses: Vec<Option<ReplicaStatus>> = join_all(calls).await;
         let leader = majority_leader(statuses.iter().flatten());
         let matched: BTreeMap<u64, u64> = leader.map(|leader| leader.matched.clone()).unwrap_or_default();
         let lag = |replica: u64| {

@@ -74,6 +74,6 @@ pub(crate) use reminder::Reminder;
 pub(crate) use settings::{AuthRecorder, differences};
 pub use settings::{OwnSettings, SharedSettings};
 pub use splits::SplitOptions;
-pub(crate) use survey::{Survey, in_use, newest_tiers, run as survey};
+pub(crate) use survey::{Survey, Surveyed, in_use, newest_tiers, run as survey};
 pub use upgrade::UpgradeError;
 pub(crate) use upgrade::Upgrader;

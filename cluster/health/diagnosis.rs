@@ -73,10 +73,10 @@ pub(crate) enum Fitness {
 }
 
 impl Fitness {
-    /// The fitness of another node. An older release reports only whether it has trouble.
+    /// The fitness of another node. One that does not know the asker yet reports only whether it has trouble.
     pub(crate) fn of(hello: &pb::HelloReply) -> Self {
         let reported = match hello.health.as_ref().map(|health| health.fitness) {
-            _ if hello.is_isolated || hello.trouble == super::ENDING => Self::Unable,
+            _ if hello.is_isolated => Self::Unable,
             None if hello.trouble.is_empty() => Self::Fit,
             Some(0) => Self::Fit,
             Some(1) => Self::Unproven,
@@ -94,7 +94,7 @@ impl Fitness {
 
 /// How well a node can serve clients, from worst to best. Nodes send each other these numbers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Service {
+pub(crate) enum Service {
     #[default]
     None = 0,
     /// Like [`Self::Forwarding`], ever since it was started.

@@ -4,14 +4,12 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use weir_mutant::Mutant;
+use weir_proto::control as pb;
 
-use super::delays::Stage;
+use super::delays::{Delays, Stage};
 use super::diagnosis::{Cause, Diagnosis, Finding, Service};
 use super::facts::{Facts, PeerFacts, ReplicaState};
 use super::failures::RecentFailures;
-
-/// What a node reports while it shuts down. Older releases compare this text.
-pub(crate) const ENDING: &str = "it is shutting down";
 
 /// A delay counts only if it is this many times as long as those of a majority.
 const SLOWER_BY: u32 = 4;
@@ -20,7 +18,7 @@ const SLOWER_BY: u32 = 4;
 const SLOW_SCHEDULING: Duration = Duration::from_millis(150);
 pub(super) const SLOW_SYNC: Duration = Duration::from_millis(250);
 /// Long enough for idle nodes to learn of the sync, and to try their own disks.
-pub(crate) const STALLED_SYNC: Duration = Duration::from_secs(3);
+pub(super) const STALLED_SYNC: Duration = Duration::from_secs(3);
 /// A disk near that limit must not turn its node ready and unready all the time.
 const STILL_STALLED_SYNC: Duration = Duration::from_secs(1);
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(300);
@@ -72,7 +70,7 @@ fn judge_standing(facts: &Facts, findings: &mut Findings) {
     let local = &facts.local;
     if facts.is_stopping {
         // The server has turned its clients away before it closes the node.
-        findings.still_ready(Cause::Stopping, ENDING);
+        findings.still_ready(Cause::Stopping, "it is shutting down");
     }
     match local.refusal {
         Some(reason) if local.lacks_auth => findings.not_ready(Cause::NoAuth, reason),
@@ -223,6 +221,13 @@ fn judge_progress(facts: &Facts, findings: &mut Findings) {
         let detail = format!("its writes take over {} s to reach a majority", own.commit.as_secs());
         findings.still_ready(Cause::CommitsSlow, detail);
     }
+}
+
+/// The sync for which a node has waited too long. A node that no majority can replace keeps its status at first, so this
+/// goes by the measurement.
+pub(crate) fn hung_sync(report: &pb::HealthReport) -> Option<Duration> {
+    let sync = Delays::from_pb(report.progress.as_ref()?.delays.as_ref()?).sync;
+    (sync >= STALLED_SYNC).then_some(sync)
 }
 
 fn judge_hang(facts: &Facts, findings: &mut Findings) {

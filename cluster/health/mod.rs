@@ -39,13 +39,12 @@ use tokio::time::Instant;
 use weir_proto::control as pb;
 
 pub(crate) use self::delays::{Delays, Meters};
-use self::diagnosis::Service;
-pub(crate) use self::diagnosis::{Cause, Diagnosis, Fitness, Status};
+pub(crate) use self::diagnosis::{Cause, Diagnosis, Fitness, Service, Status};
 pub(crate) use self::disk_limit::{DiskLimits, StoreLoad};
 use self::facts::Facts;
 pub(crate) use self::facts::{LocalFacts, PeerReport, ReplicaState};
 use self::failures::Failures;
-pub(crate) use self::judge::{ENDING, STALLED_SYNC};
+pub(crate) use self::judge::hung_sync;
 use self::links::Links;
 pub(crate) use self::links::Ping;
 use self::overload::Overload;
@@ -76,6 +75,7 @@ struct Inner {
     complete_at: Option<Instant>,
     /// Until its first round of pings, the node knows nothing about its links.
     has_pinged: bool,
+    is_client_port_closed: bool,
 }
 
 impl Inner {
@@ -110,6 +110,12 @@ impl HealthState {
     /// Records that the node is shutting down.
     pub(crate) fn stop(&self) {
         self.update_diagnosis(|facts| facts.is_stopping = true);
+    }
+
+    /// Records whether the process around this node accepts clients. That is reported to the other nodes, but is no part of the
+    /// diagnosis, as the process waits for the diagnosis before it listens.
+    pub(crate) fn set_client_port_open(&self, is_open: bool) {
+        self.inner.lock().is_client_port_closed = !is_open;
     }
 
     /// The only place where the status changes.
@@ -234,6 +240,7 @@ impl HealthState {
             refuses_entries: inner.facts.local.refuses_entries,
             service: Some(diagnosis.service as u32),
             disk_limit_age_ms: self.disk_limits.age(inner.facts.local.node).map(delays::millis),
+            is_client_port_closed: inner.is_client_port_closed,
         }
     }
 }

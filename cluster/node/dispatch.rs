@@ -417,6 +417,10 @@ impl Dispatcher {
         let hello = self.hello.clone();
         let versions = self.versions.known();
         let surveyed = if wants_settings { reporter } else { None };
+        if let Some((parts, state)) = surveyed.zip(state.as_ref()) {
+            // A survey decides whether the cluster is settled, and the last diagnosis may be a second old.
+            crate::control::assess(state, &parts.manager);
+        }
         pb::HelloReply {
             uuid: hello.uuid,
             // Set before the node is fully open, as the caller may be about to bootstrap another cluster.

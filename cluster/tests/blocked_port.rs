@@ -32,10 +32,6 @@ pub(crate) async fn three_with(wish: impl Fn(usize, &mut NodeOptions)) -> (Vec<P
     let nodes: Vec<Node> = join_all(opened).await.into_iter().map(Result::unwrap).collect();
     let (blocked, other) = (nodes[0].admin(), nodes[1].admin());
     eventually_async("the cluster has settled", || async { other.status().await.settled }).await;
-    // A node of a settled cluster may still be starting, and a fault would keep it from ever becoming ready.
-    for node in &nodes {
-        eventually_async("the node is ready", || async { node.admin().is_ready().is_ok() }).await;
-    }
     nodes[1]
         .streams()
         .create(Client::node(), &name("a"), create_text(), WriteOptions::default())

@@ -54,6 +54,8 @@ mod prefetch;
 mod recovery;
 mod serving;
 #[cfg(test)]
+mod settled;
+#[cfg(test)]
 mod sick;
 #[cfg(test)]
 mod signing_keys;

@@ -27,6 +27,8 @@ pub(crate) struct Status {
     pub(crate) groups_without_leader: Vec<u64>,
     pub(crate) moves: usize,
     pub(crate) settled: bool,
+    /// What each node says about itself.
+    pub(crate) node_health: serde_json::Value,
     pub(crate) nodes: Vec<Member>,
 }
 
@@ -37,6 +39,8 @@ pub(crate) struct Member {
     pub(crate) admin_address: String,
     /// `active`, `draining`, `lost` or `removed`.
     pub(crate) state: String,
+    /// Whether it is in use, and responds to pings.
+    pub(crate) answers: bool,
     /// For a node that is being removed: what still prevents this.
     #[serde(default)]
     pub(crate) in_the_way: Option<Vec<String>>,

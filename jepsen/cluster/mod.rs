@@ -339,7 +339,7 @@ impl Cluster {
         self.start_node(id).await
     }
 
-    /// Waits until every running member has its replicas, every group has a leader, and no replica has to move.
+    /// Waits until all members have joined, and the cluster is settled.
     ///
     /// # Errors
     /// What is missing, when it takes longer than `limit`.
@@ -360,19 +360,29 @@ impl Cluster {
     }
 
     async fn what_is_missing(&self) -> Option<String> {
-        for node in self.members() {
-            if let Err(error) = self.admin(node.id).ready().await {
-                return Some(format!("{} is not ready: {error}", node.name()));
-            }
+        let status = match self.admin(1).status().await {
+            Ok(status) => status,
+            Err(error) => return Some(error.to_string()),
+        };
+        if let Some(node) = self.absent_member(&status.nodes) {
+            return Some(format!("{} has not joined, or does not respond", node.name()));
         }
-        match self.admin(1).status().await {
-            Ok(status) if status.settled => None,
-            Ok(status) => Some(format!(
-                "groups without leader {:?}, {} moves",
-                status.groups_without_leader, status.moves
-            )),
-            Err(error) => Some(error.to_string()),
-        }
+        (!status.settled).then(|| {
+            format!(
+                "groups without leader {:?}, {} moves, nodes {}",
+                status.groups_without_leader, status.moves, status.node_health
+            )
+        })
+    }
+
+    /// A node that should be a member, and is not among those that respond. The cluster cannot know that it is to join.
+    pub(crate) fn absent_member(&self, listed: &[Member]) -> Option<&Node> {
+        self.members().find(|node| {
+            let address = node.addresses.admin.to_string();
+            !listed
+                .iter()
+                .any(|member| member.answers && member.admin_address == address)
+        })
     }
 
     /// Takes the processes that ended without the harness ending them.
@@ -404,7 +414,7 @@ pub(crate) struct View {
     pub(crate) members: Vec<Member>,
     /// The member that leads the meta group.
     pub(crate) meta_leader: Option<u64>,
-    /// Whether every group has a leader and no replica has to move.
+    /// Whether any one node may be stopped.
     pub(crate) settled: bool,
     /// The harness's number of every member, including removed ones.
     all: BTreeMap<u64, u32>,

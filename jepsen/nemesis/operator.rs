@@ -202,12 +202,11 @@ pub(super) async fn join(stage: &Stage, id: u32) -> Result<String, Error> {
     Ok(said)
 }
 
-/// The active member that a node is, if the node is ready and no replica has to move.
+/// The active member that a node is, if the cluster is settled.
 pub(super) async fn settled_member(stage: &Stage, id: u32) -> Option<u64> {
     let view = stage.cluster.view_of_others(&[id]).await.ok()?;
     let member = view.members_of(id).rfind(|member| member.state == "active")?;
-    let is_settled = view.settled && stage.cluster.admin(id).ready().await.is_ok();
-    is_settled.then_some(member.id)
+    view.settled.then_some(member.id)
 }
 
 /// Empties the disks of nodes, and lets them [`join`] together.
@@ -346,14 +345,9 @@ pub(super) async fn wait_level(stage: &Stage) {
     stage.until(START_LIMIT, is_level).await;
 }
 
-/// Waits until earlier changes are finished: every node is ready, and no replica moves. No other disk may be lost before.
+/// Waits until earlier changes are finished: all members have joined, and the cluster is settled. No other disk may be lost before.
 pub(super) async fn wait_at_rest(stage: &Stage) -> bool {
     let is_at_rest = async || {
-        for node in stage.cluster.members() {
-            if stage.cluster.admin(node.id).ready().await.is_err() {
-                return false;
-            }
-        }
         let Ok(view) = stage.cluster.view().await else {
             return false;
         };
@@ -363,7 +357,8 @@ pub(super) async fn wait_at_rest(stage: &Stage) -> bool {
             .flat_map(|group| &group.replicas)
             .map(|replica| replica.lag);
         let has_spare = spare(stage).is_some_and(|spare| view.members_of(spare).next().is_some());
-        view.settled && !has_spare && lags.flatten().all(|lag| lag < CAUGHT_UP_ENTRIES)
+        let has_all = stage.cluster.absent_member(&view.members).is_none();
+        view.settled && has_all && !has_spare && lags.flatten().all(|lag| lag < CAUGHT_UP_ENTRIES)
     };
     !stage.is_over() && stage.until(REST_LIMIT, is_at_rest).await
 }

@@ -211,7 +211,6 @@ async fn restart(cluster: &Cluster, id: u32) -> usize {
 /// `None` if the node is the only member at its address, the cluster has settled, and a scrub finds nothing.
 pub(super) async fn what_is_missing(cluster: &Cluster, id: u32) -> Option<String> {
     let check = async {
-        cluster.admin(id).ready().await?;
         let view = cluster.view_of_others(&[id]).await?;
         let states = Vec::from_iter(view.members_of(id).map(|member| member.state.as_str()));
         if states != ["active"] || !view.settled {

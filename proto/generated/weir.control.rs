@@ -224,6 +224,9 @@ pub struct HealthReport {
     /// How long ago its disk was at its limit of operations, if that was lately.
     #[prost(uint64, optional, tag = "10")]
     pub disk_limit_age_ms: ::core::option::Option<u64>,
+    /// Whether its process does not listen for clients yet, or is turning them away to shut down.
+    #[prost(bool, tag = "11")]
+    pub is_client_port_closed: bool,
 }
 /// What the asking node needs to judge itself.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

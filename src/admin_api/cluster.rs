@@ -35,7 +35,8 @@ pub struct Status {
     pub wanted_replicas: usize,
     #[serde(default)]
     pub replication_factor: u32,
-    /// All groups are complete and healthy, and no move, split or recovery is pending.
+    /// Any one node may be stopped: all nodes serve, all groups are complete and healthy, and no move, split or recovery is
+    /// pending.
     pub settled: bool,
     pub nodes: Vec<Node>,
     #[serde(default)]

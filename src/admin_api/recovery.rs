@@ -78,7 +78,7 @@ pub struct RecoveryProgress {
 }
 
 /// The cluster's last recovery.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Recovery {
     /// How many recoveries the cluster has had.

@@ -150,7 +150,7 @@ fn replica_with_writes_that_its_leader_lacks_stops_and_can_be_preferred() {
     let said = command(&cluster, 1, &[vec!["recover", "--yes"], prefer.args()].concat()).unwrap();
     assert!(said.contains("what only node 2 has"), "{said}");
     cluster.wait_until_serving(0);
-    cluster.wait_until_recovered();
+    cluster.wait_until_settled();
     (0..NODES).for_each(|node| assert_holds(&stream(&cluster, node, "orders"), &acknowledged));
     cluster.assert_replicas_equal();
     assert!(
@@ -181,7 +181,7 @@ fn recovery_after_snapshots_gives_new_incarnations() {
     let advice = Printed::find(&log_of(&cluster, 2), "weir cluster recover");
     cluster.start_all();
     follow(&cluster, 0, &advice.with(&["--yes"])).unwrap();
-    cluster.wait_until_recovered();
+    cluster.wait_until_settled();
     let read = |name: &str, saved: &str| client().get(&url).header(name, &before[saved]).send().unwrap().status();
     assert_eq!(read("stream-incarnation", "stream-incarnation"), 412);
     assert_eq!(read("if-none-match", "etag"), 200);

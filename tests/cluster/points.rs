@@ -409,7 +409,7 @@ fn rollback_and_recovery_begin_new_chain() {
     assert_ne!(chain(&second), chain(&first));
     cluster.wait_until_settled();
     command(&cluster, 0, &["recover", "--yes"]).unwrap();
-    cluster.wait_until_recovered();
+    cluster.wait_until_settled();
     assert_ne!(chain(&add_point(&cluster, series)), chain(&second));
     restore(&mut cluster, &[location(&second)]);
     assert_holds(&stream(&cluster, 1, "a"), "old kept!");
@@ -759,7 +759,7 @@ fn series_of_two_clusters_never_yields_the_wrong_one() {
     add_point(original, series);
     // A recovery brings no streams back.
     command(copy, 0, &["recover", "--yes"]).unwrap();
-    copy.wait_until_recovered();
+    copy.wait_until_settled();
     add_point(copy, series);
     for next in [&["--keep", "9"][..], &["--point"]] {
         let refusal = command(original, 0, &["verify", series]).unwrap_err();

@@ -54,7 +54,7 @@ fn copy_and_original_stop_deleting_until_the_copy_leaves() {
 
     let leave = Printed::find(&wait_for_warning(&copy, 0, "--as-copy"), "weir cluster recover");
     follow(&copy, 0, &leave.with(&["--yes"])).unwrap();
-    copy.wait_until_recovered();
+    copy.wait_until_settled();
     assert_ne!(status(&copy, 0)["cluster"], status(&original, 0)["cluster"]);
     eventually("the original has its folder back", || !is_contested(&original));
     assert_holds(&stream(&copy, 1, "old"), &content("old", BYTES));

@@ -17,7 +17,7 @@ use crate::format::{count, duration, shell_quote, size, table};
 /// Show an overview of the cluster.
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
-    /// Wait until every group has a leader and all its replicas, and nothing is left to move
+    /// Wait until the cluster is settled, so that any one node may be stopped
     #[arg(long)]
     wait: bool,
     /// With --wait: also wait until this many active nodes have joined and respond
@@ -145,10 +145,7 @@ fn pending(status: &Status, wanted: usize) -> Option<String> {
         return Some(format!("{joined} of {wanted} nodes have joined"));
     }
     if status.settled {
-        // Its replicas respond before a node serves clients.
-        let is_starting = |node: &&Node| status.health.of(node.id).is_some_and(NodeHealth::is_starting);
-        let starting = status.nodes.iter().filter(has_joined).find(is_starting)?;
-        return Some(format!("node {} is still starting", starting.id));
+        return None;
     }
     let without = status.groups_without_leader.len();
     let text = match (status.moves, without, unsettled(status)) {
@@ -207,8 +204,22 @@ fn unsettled(status: &Status) -> Option<String> {
         ([], []) if status.requires_auth && status.differing_settings.contains_key("auth") => {
             Some("a node without authentication refuses all clients".to_owned())
         }
-        ([], []) => status.splits.as_ref().and_then(split::describe),
+        ([], []) => status
+            .splits
+            .as_ref()
+            .and_then(split::describe)
+            .or_else(|| unready_node(status)),
     }
+}
+
+/// A node that keeps the cluster from settling, although all replicas respond.
+fn unready_node(status: &Status) -> Option<String> {
+    status.nodes.iter().find_map(|node| match status.health.of(node.id) {
+        Some(health) if health.is_starting() => Some(format!("node {} is still starting", node.id)),
+        Some(health) if !health.is_ready => Some(format!("node {} is {}", node.id, status_with_cause(health))),
+        None if node.votes_in_meta_group && !node.answers => Some(format!("no response from node {}", node.id)),
+        _ => None,
+    })
 }
 
 pub(super) async fn nodes(client: &ApiClient, json: bool) -> Result<(), ClientError> {
@@ -445,14 +456,11 @@ mod tests {
         assert_eq!(pending(&settled, 0), None);
         assert_eq!(pending(&settled, 1), None);
         assert_eq!(pending(&settled, 2).unwrap(), "1 of 2 nodes have joined");
-        let starting = |node: u64| status(&json!({"node_health": [{"node": node, "status": "starting"}]}));
-        assert_eq!(pending(&starting(1), 0).unwrap(), "node 1 is still starting");
-        assert_eq!(
-            pending(&starting(2), 0),
-            None,
-            "a silent node without replicas is not awaited"
-        );
+        let health = |status: &str| json!({"node_health": [{"node": 1, "status": status, "may_lead": false, "is_ready": false}]});
         let cases = [
+            (health("starting"), "node 1 is still starting"),
+            (health("isolated"), "node 1 is isolated"),
+            (json!({}), "no response from node 2"),
             (json!({ "missing_nodes": 2 }), "2 of the nodes that form the cluster"),
             (json!({ "unfit_leaders": [1] }), "node 1 leads and should not"),
             (json!({ "meta_leader": null }), "the meta group has no leader"),

@@ -94,10 +94,14 @@ impl Readiness {
     /// Sets the phase.
     pub(crate) fn set(&self, phase: Phase) {
         self.phase.store(phase as u8, Ordering::Release);
+        if let Some(node) = self.node() {
+            node.set_client_port_open(phase == Phase::Ready);
+        }
     }
 
     /// Makes the node available.
     pub(crate) fn opened(&self, node: weir_cluster::Admin) {
+        node.set_client_port_open(false);
         // Only called once.
         let _ = self.node.set(node);
     }

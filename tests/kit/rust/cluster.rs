@@ -15,7 +15,7 @@ use crate::paths::scratch;
 use crate::ports::Ports;
 use crate::process::{Process, Signal, program};
 use crate::requests::http;
-use crate::server::{show_log, wait_until_ready};
+use crate::server::show_log;
 use crate::wait::{PATIENCE, eventually};
 
 /// Number of nodes.
@@ -270,12 +270,6 @@ impl Cluster {
         wait_until_settled(&self.admin_urls());
     }
 
-    /// Waits until a recovery has ended, and every node has learned of that. Until then, a node refuses clients.
-    pub fn wait_until_recovered(&self) {
-        self.wait_until_settled();
-        self.admin_urls().iter().for_each(|url| wait_until_ready(url));
-    }
-
     /// Checks that all replicas of every group have the same state. All nodes must be running.
     pub fn assert_replicas_equal(&self) {
         assert_replicas_equal(&self.admin_urls());
@@ -334,11 +328,12 @@ pub(crate) fn wait_until_settled(admin_urls: &[String]) {
             let voters = nodes.iter().filter(|node| node["votes_in_meta_group"] == true);
             let (voters, is_settled) = (voters.count(), status["settled"] == true);
             let has_three = nodes.iter().filter(|node| node["state"] == "active").count() == 3;
-            // A follower may not know the voters yet.
-            if is_settled && has_three && status["meta_leader"] == status["answered_by"] {
+            if is_settled && has_three {
                 assert_eq!(voters, 3, "settled, but the loss of one node could stop the meta group");
             }
-            is_settled && voters == admin_urls.len()
+            // The cluster cannot wait for a node that has yet to ask to join.
+            let is_member = |node: &&Value| node["state"] == "active" || node["state"] == "draining";
+            is_settled && nodes.iter().filter(is_member).count() >= admin_urls.len()
         })
     });
 }

@@ -38,10 +38,8 @@ def running(nodes: Sequence[Node], forward_logs: bool = False) -> Iterator[None]
 
 
 def settle(nodes: Sequence[Node]) -> None:
-    """Waits until every group has its replicas, and all have caught up."""
-    nodes[0].require("cluster", "status", "--wait")
-    for node in nodes:
-        node.wait_until_ready()
+    """Waits until the nodes have joined, and the cluster is settled."""
+    nodes[0].require("cluster", "status", "--wait", "--nodes", str(len(nodes)))
 
 
 class DevCluster(Process):
