@@ -4,12 +4,15 @@
 //! stay for ever.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 use std::time::Duration;
 
 use axum::extract::{Extension, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
+use metrics::{Key, Label};
+use metrics_exporter_prometheus::LabelSet;
+use metrics_exporter_prometheus::formatting::{write_help_line, write_metric_line, write_type_line};
 use weir_admin_api::tier::Tier;
 use weir_admin_api::work::WorkSummary;
 use weir_cluster::meta::MetaState;
@@ -60,19 +63,23 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
 struct Lines(String);
 
 impl Lines {
-    /// Writing to a string cannot fail.
-    fn line(&mut self, text: impl Display) {
-        let _ = writeln!(self.0, "{text}");
+    fn header(&mut self, name: &str, kind: &str, help: &str) {
+        write_help_line(&mut self.0, name, None, None, help);
+        write_type_line(&mut self.0, name, None, None, kind);
     }
 
-    fn header(&mut self, name: &str, kind: &str, help: &str) {
-        self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}"));
+    fn sample(&mut self, name: &str, labels: &[(&'static str, &dyn Display)], value: impl Display) {
+        // The library takes a backslash before another one, or before a quote, for an escape.
+        let label =
+            |(key, text): &(&'static str, &dyn Display)| Label::new(*key, text.to_string().replace('\\', r"\\"));
+        let key = Key::from_parts("", Vec::from_iter(labels.iter().map(label)));
+        let labels = LabelSet::from_key_and_global(&key, &Default::default());
+        write_metric_line::<&str, _>(&mut self.0, name, None, &labels, None, value, None);
     }
 
     fn metric(&mut self, name: &str, kind: &str, help: &str, value: impl Into<u64>) {
         self.header(name, kind, help);
-        let value: u64 = value.into();
-        self.line(format_args!("{name} {value}"));
+        self.sample(name, &[], value.into());
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: impl Into<u64>) {
@@ -85,7 +92,7 @@ impl Lines {
 
     fn duration(&mut self, name: &str, help: &str, value: Duration) {
         self.header(name, "gauge", help);
-        self.line(format_args!("{name} {:.6}", value.as_secs_f64()));
+        self.sample(name, &[], format_args!("{:.6}", value.as_secs_f64()));
     }
 
     fn node_status(&mut self, status: &str, cause: Option<&str>) {
@@ -96,7 +103,7 @@ impl Lines {
             "Always 1. The labels give this node's status and the cause of that status.",
         );
         let cause = cause.unwrap_or_default();
-        self.line(format_args!(r#"{name}{{status="{status}",cause="{cause}"}} 1"#));
+        self.sample(name, &[("status", &status), ("cause", &cause)], 1);
     }
 
     fn delays(&mut self, unfinished_sync: Duration, scheduling_delay: Duration) {
@@ -110,10 +117,7 @@ impl Lines {
         let name = "weir_peer_round_trip_seconds";
         self.header(name, "gauge", "Round-trip time of the last ping to another node.");
         for (peer, round_trip) in round_trips {
-            self.line(format_args!(
-                r#"{name}{{peer="{peer}"}} {:.6}"#,
-                round_trip.as_secs_f64()
-            ));
+            self.sample(name, &[("peer", peer)], format_args!("{:.6}", round_trip.as_secs_f64()));
         }
     }
 
@@ -137,15 +141,19 @@ impl Lines {
             "gauge",
             "1 for each replica that is damaged, diverged, out of space or far behind; group 0 stands for the node.",
         );
-        let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         // At most one series per replica, so a stream's name is a bounded label here.
         for problem in &report.problems {
-            let file = escaped(&problem.file);
-            let stream = escaped(problem.stream.as_deref().unwrap_or_default());
-            self.line(format_args!(
-                r#"weir_replica_problem{{group="{}",kind="{}",file="{file}",stream="{stream}"}} 1"#,
-                problem.group, problem.kind
-            ));
+            let stream = problem.stream.as_deref().unwrap_or_default();
+            self.sample(
+                "weir_replica_problem",
+                &[
+                    ("group", &problem.group),
+                    ("kind", &problem.kind),
+                    ("file", &problem.file),
+                    ("stream", &stream),
+                ],
+                1,
+            );
         }
     }
 
@@ -154,7 +162,7 @@ impl Lines {
         self.header(name, "gauge", help);
         for summary in work {
             if let Some(value) = value_of(summary) {
-                self.line(format_args!(r#"{name}{{kind="{}"}} {value}"#, summary.kind));
+                self.sample(name, &[("kind", &summary.kind)], value);
             }
         }
     }
@@ -187,9 +195,8 @@ impl Lines {
         self.gauge("weir_recovering", help, state.recovery_step().is_some());
         let help = "1 for each setting that differs between nodes but should be the same on all of them.";
         self.header("weir_setting_differs", "gauge", help);
-        // Other nodes choose the keys, so only those that need no escaping are taken.
-        for key in differing.filter(|key| key.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')) {
-            self.line(format_args!(r#"weir_setting_differs{{key="{key}"}} 1"#));
+        for key in differing {
+            self.sample("weir_setting_differs", &[("key", key)], 1);
         }
     }
 
@@ -265,7 +272,7 @@ impl Lines {
         let name = "weir_tier_requests_total";
         self.header(name, "counter", "Requests to the bucket.");
         for (kind, count) in &tier.requests {
-            self.line(format_args!("{name}{{kind=\"{kind}\"}} {count}"));
+            self.sample(name, &[("kind", kind)], count);
         }
         self.counter(
             "weir_tier_failures_total",
@@ -289,7 +296,7 @@ impl Lines {
         self.header(name, "gauge", help);
         for replica in &report.replicas {
             if let Some(value) = value_of(replica) {
-                self.line(format_args!("{name}{{group=\"{}\"}} {value}", replica.group));
+                self.sample(name, &[("group", &replica.group)], value);
             }
         }
     }
@@ -319,7 +326,7 @@ impl Lines {
         );
         self.header("weir_cluster_nodes", "gauge", "Nodes by state, as known to this node.");
         for (state, count) in &report.nodes {
-            self.line(format_args!("weir_cluster_nodes{{state=\"{state}\"}} {count}"));
+            self.sample("weir_cluster_nodes", &[("state", state)], count);
         }
         self.gauge("weir_cluster_moves", "Replica moves in progress.", report.moves);
         self.gauge(
@@ -335,7 +342,7 @@ impl Lines {
         );
         let sign = if report.clock_ahead_ms < 0 { "-" } else { "" };
         let offset = seconds(report.clock_ahead_ms.unsigned_abs().saturating_mul(1000));
-        self.line(format_args!("{name} {sign}{offset}"));
+        self.sample(name, &[], format_args!("{sign}{offset}"));
         let name = "weir_subscriptions";
         self.header(
             name,
@@ -343,7 +350,7 @@ impl Lines {
             "Subscriptions by condition, in the groups that this node leads.",
         );
         for (condition, count) in &report.subscriptions {
-            self.line(format_args!("{name}{{condition=\"{condition}\"}} {count}"));
+            self.sample(name, &[("condition", condition)], count);
         }
         self.replicas(report);
         self.journal(&report.journal);
@@ -388,15 +395,16 @@ impl Lines {
     fn journal(&mut self, stats: &JournalStats) {
         let name = "weir_journal_write_seconds";
         self.header(name, "histogram", "Time to write and sync one batch to the journal.");
+        let bucket = format!("{name}_bucket");
         let mut count = 0;
         for (bound_us, times) in WRITE_TIME_BOUNDS_US.iter().zip(stats.write_times) {
             count += times;
-            self.line(format_args!("{name}_bucket{{le=\"{}\"}} {count}", seconds(*bound_us)));
+            self.sample(&bucket, &[("le", &seconds(*bound_us))], count);
         }
         count = stats.write_times.iter().sum();
-        self.line(format_args!("{name}_bucket{{le=\"+Inf\"}} {count}"));
-        self.line(format_args!("{name}_sum {}", seconds(stats.write_time_us)));
-        self.line(format_args!("{name}_count {count}"));
+        self.sample(&bucket, &[("le", &"+Inf")], count);
+        self.sample(&format!("{name}_sum"), &[], seconds(stats.write_time_us));
+        self.sample(&format!("{name}_count"), &[], count);
         self.counter(
             "weir_journal_written_bytes_total",
             "Bytes that were written and synced to the journal.",
@@ -487,7 +495,7 @@ mod tests {
         lines.object_storage(Some(&tier), 1_798_000_000);
         lines.backup_points(&Default::default());
         lines.work(&[copies()]);
-        let differing = ["stream_roots".to_owned(), "a\"b".to_owned()];
+        let differing = ["stream_roots".to_owned(), "a\\\"b\\\\\n".to_owned()];
         lines.history(&Default::default(), differing.iter());
         let text = lines.0;
         for line in [
@@ -508,6 +516,7 @@ mod tests {
             "weir_recovering 0",
             "weir_recoveries_total 0",
             "weir_setting_differs{key=\"stream_roots\"} 1",
+            r#"weir_setting_differs{key="a\\\"b\\\\\n"} 1"#,
             "weir_cluster_version 2",
             "weir_clock_offset_seconds -1.500000",
             "weir_subscriptions{condition=\"failing\"} 2",
@@ -535,7 +544,6 @@ mod tests {
         }
         assert!(!text.contains("weir_group_worst_lag{group=\"0\"}"), "it does not lead");
         assert!(!text.contains("weir_disk_free_bytes"), "it has no disk");
-        assert!(!text.contains("a\"b"), "that key would need escaping");
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let (name, value) = line.rsplit_once(' ').unwrap();
             assert!(name.starts_with("weir_") && value.parse::<f64>().is_ok(), "{line}");

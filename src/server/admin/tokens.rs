@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hex::FromHex as _;
 use weir_admin_api::backup::BackupTokens;
 use weir_admin_api::tokens::{self, Create, Revoked, Token, Tokens};
 use weir_admin_api::{NoArguments, routes};
@@ -103,7 +104,8 @@ async fn create(call: Call<routes::CreateToken>, request: Create) -> Result<Toke
     if matches!(request.name.as_str(), "." | "..") {
         return Err(invalid("a token cannot be named '.' or '..'".to_owned()));
     }
-    let hash = unhex(&request.hash).ok_or_else(|| invalid("hash must have 64 hexadecimal digits".to_owned()))?;
+    let hash =
+        <[u8; 32]>::from_hex(&request.hash).map_err(|_| invalid("hash must have 64 hexadecimal digits".to_owned()))?;
     if lacks_secret(&request.name, hash) {
         return Err(invalid(
             "hash belongs to a token with an empty or undefined secret".to_owned(),
@@ -162,17 +164,4 @@ async fn revoke(call: Call<routes::RevokeToken>, _: NoArguments) -> Result<Revok
     node.execute(Command::RevokeToken(name.clone())).await?;
     tracing::info!(name, "token revoked");
     Ok(Revoked { name })
-}
-
-fn unhex(text: &str) -> Option<[u8; 32]> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|value| u8::try_from(value).ok());
-    let digits: Vec<u8> = text.bytes().map(digit).collect::<Option<_>>()?;
-    if digits.len() != 64 {
-        return None;
-    }
-    let bytes: Vec<u8> = digits
-        .chunks(2)
-        .filter_map(|pair| Some(pair.first()? << 4 | pair.get(1)?))
-        .collect();
-    bytes.try_into().ok()
 }
