@@ -73,7 +73,7 @@ mod tier;
 mod time;
 mod work;
 
-pub use admin::{Admin, AdminError, NotReady, ProgressReport, RepairReport, ReplicaReport, Report};
+pub use admin::{Admin, AdminError, ProgressReport, RepairReport, ReplicaReport, Report};
 pub use background::Supervisor;
 pub use backup::{
     BackupError, BackupState, BlockSearch, GroupFile, Latest as LatestBackup, ListedBackup, Manifest, Provenance,

@@ -76,7 +76,6 @@ use crate::tier::Tier;
 
 pub use health::RepairReport;
 pub use node_health::ProgressReport;
-pub use readiness::NotReady;
 pub use report::{ReplicaReport, Report};
 
 /// The admin interface of a node. Every node reports on the whole cluster.

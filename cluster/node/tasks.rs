@@ -237,7 +237,7 @@ impl Follower {
 
 /// Has the node judged more often than usual while it starts, so that the others learn soon that it is ready.
 pub(super) async fn watch_start(admin: Admin) {
-    while admin.is_ready().is_err() {
+    while !admin.is_ready() {
         tokio::time::sleep(WATCH_PAUSE).await;
     }
 }

@@ -80,17 +80,14 @@ async fn leader_with_blocked_port_transfers_leadership() {
     let partition = Partition::default();
     let (places, nodes, id) = three(&partition).await;
     partition.block_port(&places[0].address);
-    eventually_async("the node is not ready", || async {
-        nodes[0].admin().is_ready().is_err()
-    })
-    .await;
+    eventually_async("the node is not ready", || async { !nodes[0].admin().is_ready() }).await;
     until_handed_over(&nodes[1], id).await;
     let reason = nodes[0].admin().why_not_ready().unwrap();
     assert!(reason.starts_with("the other nodes cannot connect"), "{reason}");
     until_leads_nothing(&nodes[0]).await;
 
     partition.heal();
-    eventually_async("the node is ready", || async { nodes[0].admin().is_ready().is_ok() }).await;
+    eventually_async("the node is ready", || async { nodes[0].admin().is_ready() }).await;
     replicas_are_equal(&nodes).await;
 }
 
@@ -119,10 +116,7 @@ async fn blocked_leader_stays_until_others_have_majority() {
     tokio::time::sleep(Duration::from_secs(4)).await;
     append(&nodes[0], "a", "kept").await;
     assert_eq!(term(), before);
-    eventually_async("the only node that serves is ready", || async {
-        admin.is_ready().is_ok()
-    })
-    .await;
+    eventually_async("the only node that serves is ready", || async { admin.is_ready() }).await;
 
     let opened = places[2].open(|options| options.platform.network = partition.network_of(&options.peer_address));
     nodes.push(opened.await.unwrap());

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_cluster::meta::{Command, NodeId};
-use weir_cluster::{AdminError, Node, NotReady, RepairOptions};
+use weir_cluster::{AdminError, Node, RepairOptions};
 use weir_journal::{Capacity, Disk, DiskFile, Metadata, RealDisk};
 use weir_protocol::{Consistency, WriteOptions};
 use weir_storage::{RealFiles, SparseFile, StoreFiles};
@@ -219,7 +219,9 @@ async fn until_settled(node: &Node) {
 
 async fn until_disk_is_blamed(node: &Node) {
     eventually_async("the node says that its disk is full", || async {
-        node.admin().is_ready() == Err(NotReady::DiskFull)
+        node.admin()
+            .why_not_ready()
+            .is_some_and(|reason| reason.contains("behind because the disk is full"))
     })
     .await;
 }
@@ -319,7 +321,7 @@ async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
 
     cluster.volumes[spare].set_room(100 * MIB);
     eventually_async("the replica has moved", || async {
-        assert!(nodes.iter().all(|node| node.admin().is_ready().is_ok()));
+        assert!(nodes.iter().all(|node| node.admin().is_ready()));
         admin.nodes()[dead].replicas == 0 && admin.status().await.settled
     })
     .await;
@@ -364,7 +366,7 @@ async fn copy_for_a_lagging_node_waits_for_room() {
     })
     .await;
     assert_eq!(alarms.copies(), 0);
-    assert!(nodes[2].admin().is_ready().is_err());
+    assert!(!nodes[2].admin().is_ready());
     until_disk_is_blamed(&nodes[2]).await;
     assert!(!nodes[0].admin().status().await.settled);
     append(&nodes[2], "old", "!").await;

@@ -119,7 +119,7 @@ async fn quota_refuses_appends_while_reads_deletes_and_restarts_go_on() {
         .unwrap();
     for is_restarted in [false, true] {
         until_cause(&node, Some("disk-full")).await;
-        assert!(node.admin().is_ready().is_ok());
+        assert!(node.admin().is_ready());
         eventually_async("the node refuses writes", || async {
             node.admin().report().refuses_writes
         })
@@ -167,7 +167,7 @@ async fn hung_store_makes_a_single_node_unready() {
     });
     until_cause(&node, Some("storage-hung")).await;
     writer.abort();
-    assert!(node.admin().is_ready().is_err());
+    assert!(!node.admin().is_ready());
     assert!(!node.admin().status().await.settled);
     let warnings = node.admin().status().await.warnings;
     assert!(
@@ -201,7 +201,7 @@ async fn new_replica_waits_for_space() {
     })
     .await;
     assert_eq!(read_all(&full, "a", Consistency::Linearizable).await, "kept");
-    assert!(full.admin().is_ready().is_err());
+    assert!(!full.admin().is_ready());
 
     files.is_over_quota.store(false, Ordering::Relaxed);
     until_cause(&full, None).await;

@@ -40,7 +40,7 @@ async fn leader_with_hung_disk_is_replaced_and_says_so() {
     until_status(&nodes[0], "stalled").await;
     until_handed_over(&nodes[1], id).await;
     until_warned(&nodes[1], &format!("node {id} is stalled: its disk")).await;
-    assert!(nodes[0].admin().is_ready().is_err());
+    assert!(!nodes[0].admin().is_ready());
     assert!(nodes[0].streams().is_cut_off(&name("a")));
     let refused = nodes[0]
         .streams()
@@ -69,7 +69,7 @@ async fn nodes_stay_ready_when_all_disks_hang() {
             .await
     });
     eventually_async("the sync has hung for longer than a stall takes", || async {
-        assert!(nodes.iter().all(|node| node.admin().is_ready().is_ok()));
+        assert!(nodes.iter().all(|node| node.admin().is_ready()));
         nodes[0].admin().progress().unfinished_sync.as_secs() >= 5
     })
     .await;
@@ -97,7 +97,7 @@ async fn third_node_leads_when_a_link_breaks() {
     })
     .await;
     for node in &nodes {
-        eventually_async("the node is ready", || async { node.admin().is_ready().is_ok() }).await;
+        eventually_async("the node is ready", || async { node.admin().is_ready() }).await;
         append(node, "a", "x").await;
     }
     assert_eq!(read_all(&nodes[1], "a", Consistency::Linearizable).await, "xxx");
@@ -118,7 +118,7 @@ async fn isolated_node_ends_its_watches_and_is_not_ready() {
     );
     assert!(nodes[1].streams().is_cut_off(&name("a")));
     until_status(&nodes[1], "cut-off").await;
-    assert!(nodes[1].admin().is_ready().is_err() && nodes[0].admin().is_ready().is_ok());
+    assert!(!nodes[1].admin().is_ready() && nodes[0].admin().is_ready());
 
     partition.heal();
     until_status(&nodes[1], "healthy").await;

@@ -511,7 +511,7 @@ fn take_data_dir(config: &Config) -> Result<Option<DataDir>, DataDirError> {
 /// Waits until the node can respond to requests.
 async fn wait_until_ready(node: &Node, logins: Option<&Logins>) {
     let admin = node.admin();
-    while admin.is_ready().is_err() {
+    while !admin.is_ready() {
         sleep(READY_POLL_INTERVAL).await;
     }
     if let Some(logins) = logins {

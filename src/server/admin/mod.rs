@@ -144,7 +144,7 @@ impl Admin {
     /// Whether this node should receive requests.
     fn is_ready(&self) -> bool {
         let node = self.readiness.node();
-        self.readiness.phase() == Phase::Ready && node.is_some_and(|node| node.is_ready().is_ok())
+        self.readiness.phase() == Phase::Ready && node.is_some_and(|node| node.is_ready())
     }
 }
 
