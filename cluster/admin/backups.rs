@@ -9,7 +9,7 @@ use futures_util::future::{self, FutureExt as _, TryFutureExt as _};
 use futures_util::stream::Stream;
 use weir_meta::Command;
 use weir_proto::meta::BackupPoint;
-use weir_protocol::{Feature, StreamFault};
+use weir_protocol::StreamFault;
 use weir_storage::contract::Export;
 
 use super::tier_repair::failed;
@@ -56,7 +56,6 @@ impl Admin {
             export_bytes,
             group: Some((hosted, Hold::FULL_BACKUP)),
             extents: Vec::new(),
-            compresses: true,
             disk: Arc::clone(&self.manager.context().disk),
             work: Arc::clone(&self.manager.context().work),
         };
@@ -67,9 +66,8 @@ impl Admin {
     /// A view of `group` for a backup point. It includes every write that was acknowledged before this call.
     ///
     /// # Errors
-    /// As [`Admin::backup`], and before the cluster has switched to a version with points.
+    /// As [`Admin::backup`].
     pub async fn point_view(&self, group: u64) -> Result<PointView, AdminError> {
-        self.require(Feature::BackupPoints)?;
         self.check_intact(group)?;
         let hosted = self.hosted_group(group)?;
         let epoch = self.serving_epoch(group)?;
@@ -124,7 +122,6 @@ impl Admin {
     /// Records that a point was completed now. The next is due after `interval`, unless that is zero, and the next full copy after
     /// `full_due_in`, which is negative if it is overdue. Both are seconds.
     pub async fn record_point(&self, interval: u64, full_due_in: i64) -> Result<(), AdminError> {
-        self.require(Feature::BackupPoints)?;
         let completed_at = self.now_seconds();
         let point = BackupPoint {
             completed_at,

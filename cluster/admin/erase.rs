@@ -6,10 +6,9 @@ use weir_admin_api::repair::{Erasure, NodeErasure};
 use weir_consensus::peer::Method;
 use weir_meta::{GroupId, GroupInfo, NodeState};
 use weir_proto::control as pb;
-use weir_protocol::Feature;
 
+use super::Admin;
 use super::job::{JobReply, JobState, NodeJob};
-use super::{Admin, AdminError};
 
 /// A random id of 53 bits, so that it is exact as a JSON number.
 fn new_id() -> u64 {
@@ -54,11 +53,7 @@ fn is_covered(groups: &BTreeMap<GroupId, GroupInfo>, jobs: &[NodeJob<pb::EraseRe
 impl Admin {
     /// Without an `id`, begins to erase everything that is deleted, trimmed or expired now. With one, reports that erasure's
     /// progress, and begins it on the nodes that have no record of it.
-    ///
-    /// # Errors
-    /// Before cluster version 6.
-    pub async fn erase(&self, id: Option<u64>) -> Result<Erasure, AdminError> {
-        self.require(Feature::Erasure)?;
+    pub async fn erase(&self, id: Option<u64>) -> Erasure {
         let mut id = id.unwrap_or_else(new_id);
         let mut nodes = Vec::new();
         for (node, info) in self.state().nodes() {
@@ -77,11 +72,11 @@ impl Admin {
             id = new_id();
             JobState::Running
         };
-        Ok(Erasure {
+        Erasure {
             id,
             state: state.name::<pb::EraseReply>().to_owned(),
             nodes: jobs.into_iter().map(describe_node).collect(),
-        })
+        }
     }
 
     pub(super) fn erasure_warnings(&self) -> impl Iterator<Item = String> {

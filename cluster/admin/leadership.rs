@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use weir_meta::{Command, GroupId, MetaError, NodeId, NodeState};
-use weir_protocol::Feature;
 
 use super::status::trouble_of;
 use super::{Admin, AdminError};
@@ -72,7 +71,6 @@ impl Admin {
     /// # Errors
     /// [`AdminError`]; also if no other node could lead.
     pub async fn cordon(&self, node: u64) -> Result<u64, AdminError> {
-        self.require(Feature::Cordons)?;
         self.refuse_replaced(node)?;
         let result = self.run_and_await_state(Command::Cordon(NodeId(node))).await;
         result.map_err(|error| match error {
@@ -88,7 +86,6 @@ impl Admin {
     /// # Errors
     /// [`AdminError`].
     pub async fn uncordon(&self, node: u64) -> Result<u64, AdminError> {
-        self.require(Feature::Cordons)?;
         self.refuse_replaced(node)?;
         Ok(self.run_and_await_state(Command::Uncordon(NodeId(node))).await?)
     }
@@ -106,11 +103,8 @@ impl Admin {
         }
     }
 
-    /// Records a transfer, if the cluster version and the meta group allow it.
+    /// Records a transfer, if the meta group responds.
     async fn pin_leader(&self, group: u64, from: u64, to: u64) {
-        if !self.state().has(Feature::PinnedLeaders) {
-            return;
-        }
         let command = Command::PinLeader {
             group: GroupId(group),
             from: NodeId(from),

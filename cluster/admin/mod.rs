@@ -58,7 +58,6 @@ use weir_consensus::blocking::blocking;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::ReplicatedState;
 use weir_meta::{Command, MetaState, NodeId, Outcome, Request};
-use weir_protocol::Feature;
 use weir_subscription::Code;
 use weir_subscription::api::SubscriptionApi;
 
@@ -210,18 +209,6 @@ impl Admin {
         }
     }
 
-    /// Fails unless the cluster version in force has a feature.
-    ///
-    /// # Errors
-    /// [`AdminError::Impossible`].
-    pub fn require(&self, feature: Feature) -> Result<(), AdminError> {
-        if self.state().has(feature) {
-            Ok(())
-        } else {
-            Err(AdminError::Impossible(feature.refusal().to_owned()))
-        }
-    }
-
     /// This node's own view, for its metrics. Sends no requests.
     #[must_use]
     pub fn report(&self) -> Report {
@@ -245,13 +232,9 @@ impl Admin {
         self.commands.confirm_state().await
     }
 
-    /// Runs a command on the control plane, if the cluster version has it, and the nodes have room for its moves.
+    /// Runs a command on the control plane, if the nodes have room for its moves.
     pub async fn execute<R: Request + Clone>(&self, request: R) -> Result<Outcome<R::Reply>, AdminError> {
-        let command = request.clone().into_command();
-        if let Some(feature) = command.feature() {
-            self.state().require(feature).map_err(CommandError::Refused)?;
-        }
-        self.check_room(command).await?;
+        self.check_room(request.clone().into_command()).await?;
         Ok(self.commands.run(request).await?)
     }
 
@@ -260,7 +243,6 @@ impl Admin {
     /// # Errors
     /// [`AdminError`].
     pub async fn update_token(&self, name: &str, token: weir_meta::TokenInfo) -> Result<(), AdminError> {
-        self.require(Feature::TenantLimits)?;
         let name = name.to_owned();
         self.commands.run(Command::UpdateToken { name, token }).await?;
         Ok(())

@@ -1,7 +1,7 @@
 //! Policies and usage. A prefix is a path without slashes at its ends, or empty for all streams.
 
 use weir_budget::Client;
-use weir_protocol::{Feature, StreamFault};
+use weir_protocol::StreamFault;
 use weir_storage::features::retention::{GroupPolicies, PolicySet, PolicyState, Usage, UsageQuery};
 
 use super::{Admin, AdminError};
@@ -90,12 +90,6 @@ impl Admin {
         policy: Option<&PolicyState>,
     ) -> Result<(GroupPolicies, Option<PolicyState>), AdminError> {
         let router = self.subscriptions.router();
-        if policy.is_some_and(|state| state.each_child || state.delete_when_empty) {
-            self.require(Feature::PolicyOptions)?;
-        }
-        if policy.is_some_and(|state| state.max_subscriptions.is_some()) {
-            self.require(Feature::TenantLimits)?;
-        }
         let mut set = Copies::read(router).await?.current();
         let old = set.states.extract_if(.., |old| old.policy.prefix == prefix).last();
         if old.is_none() && policy.is_none() {

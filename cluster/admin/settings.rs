@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use weir_meta::Command;
 use weir_proto::meta::Auth;
-use weir_protocol::Feature;
 use weir_protocol::reason::FaultReason;
 
 use super::{Admin, AdminError};
@@ -53,9 +52,8 @@ impl Admin {
     /// been without it, and all have it again.
     ///
     /// # Errors
-    /// [`AdminError`]; also before cluster version 7, in which no node needs it.
+    /// [`AdminError`].
     pub async fn set_auth_optional(&self, is_optional: bool) -> Result<(), AdminError> {
-        self.require(Feature::RequiredAuth)?;
         let changes = if is_optional {
             // The record may be about to be made.
             Vec::from([Auth::Optional, Auth::Lapsed, Auth::Required].map(|from| (from, Auth::Ending)))

@@ -5,7 +5,6 @@ use weir_meta::limits::MAX_GROUPS;
 use weir_meta::plan::next_splits;
 use weir_meta::{Command, GroupId, MetaState, SplitStage, Unsplittable};
 use weir_proto::control as pb;
-use weir_protocol::Feature;
 
 use super::{Admin, AdminError};
 use crate::control::in_use;
@@ -65,11 +64,8 @@ impl Admin {
     /// Withdraws all requests, and aborts the split in progress unless its new group serves already.
     ///
     /// # Errors
-    /// Before cluster version 6, and without a leader of the meta group.
+    /// Without a leader of the meta group.
     pub async fn cancel_splits(&self) -> Result<u64, AdminError> {
-        if !self.state().has(Feature::Splits) {
-            return Err(refused(Unsplittable::Version));
-        }
         Ok(self.commands.run(Command::CancelSplits).await?.version)
     }
 

@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use weir_admin_api::tier::Tier;
 use weir_budget::Client;
 use weir_proto::control::{self as pb, tier_report::Disk};
-use weir_protocol::{Consistency, Feature};
+use weir_protocol::Consistency;
 use weir_storage::features::tier::Command;
 
 use super::{Admin, AdminError};
@@ -169,9 +169,6 @@ impl Admin {
                 ));
             }
         }
-        if !self.state().has(Feature::ColdTier) {
-            warnings.push(Feature::ColdTier.refusal().to_owned());
-        }
         warnings
     }
 
@@ -180,7 +177,6 @@ impl Admin {
     /// # Errors
     /// [`AdminError`]. Some groups may have switched; repeating the call is safe.
     pub async fn set_recalls(&self, recalls: bool) -> Result<(), AdminError> {
-        self.require(Feature::ColdTier)?;
         let (reports, _) = self.tier.reports();
         if reports.values().all(|report| report.url.is_empty()) {
             return Err(AdminError::Impossible("no node has a tier_url".to_owned()));

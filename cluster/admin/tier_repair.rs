@@ -8,7 +8,7 @@ use weir_admin_api::tier::{LostBlock, LostPage, TierCheck};
 use weir_budget::Client;
 use weir_meta::Command;
 use weir_proto::meta::Claim;
-use weir_protocol::{Feature, StreamFault, StreamName};
+use weir_protocol::{StreamFault, StreamName};
 use weir_storage::features::tier::{self, ObjectId, Update};
 
 use super::{Admin, AdminError};
@@ -40,24 +40,19 @@ async fn detached<T: Send + 'static>(
 }
 
 impl Admin {
-    fn local_group(&self, group: u64) -> Result<Arc<Group>, AdminError> {
-        self.require(Feature::BucketState)?;
-        self.hosted_group(group)
-    }
-
     fn group_tier(&self, group: u64) -> Result<GroupTier, AdminError> {
         let missing = || AdminError::Impossible(format!("node {} has no tier_url", self.node));
-        self.tier.of(self.local_group(group)?).ok_or_else(missing)
+        self.tier.of(self.hosted_group(group)?).ok_or_else(missing)
     }
 
     /// Compares a group's folder in the bucket with its index, and records which objects are lost or have reappeared. Does
     /// not verify the checksums of the other objects.
     ///
     /// # Errors
-    /// Before cluster version 6, on a node without a replica or the bucket, and if either fails.
+    /// On a node without a replica or the bucket, and if either fails.
     pub async fn check_tier(&self, group: u64) -> Result<TierCheck, AdminError> {
         let objects = self.group_tier(group)?;
-        let local = self.local_group(group)?;
+        let local = self.hosted_group(group)?;
         detached(group, async move {
             objects.check().await?;
             let lost = losses(&local).await?;
@@ -82,9 +77,9 @@ impl Admin {
     /// A page of a group's streams whose tiered data is recorded as lost.
     ///
     /// # Errors
-    /// Before cluster version 6, and on a node without a current replica.
+    /// On a node without a current replica.
     pub async fn lost_streams(&self, group: u64, after: Option<StreamName>) -> Result<LostPage, AdminError> {
-        let local = self.local_group(group)?;
+        let local = self.hosted_group(group)?;
         let page = local
             .reader
             .read_after_barrier(move |store| scan_lost(store, after.as_ref()));
@@ -101,7 +96,7 @@ impl Admin {
     /// # Errors
     /// As [`Admin::lost_streams`].
     pub async fn lost_blocks(&self, group: u64, after: (u64, u64)) -> Result<Vec<LostBlock>, AdminError> {
-        let local = self.local_group(group)?;
+        let local = self.hosted_group(group)?;
         let page = local
             .reader
             .read_after_barrier(move |store| tier::origins(store, &tier::lost_extents(store, after, PAGE_BLOCKS)?));
@@ -144,9 +139,8 @@ impl Admin {
     /// Records the `tier_url` of most nodes as the location of all groups, even if objects are missing there, and returns it.
     ///
     /// # Errors
-    /// Before cluster version 6, and if no such URL exists. Some groups may have switched; repeating the call is safe.
+    /// If no such URL exists. Some groups may have switched; repeating the call is safe.
     pub async fn relocate_tier(&self) -> Result<String, AdminError> {
-        self.require(Feature::BucketState)?;
         let url = self.tier.majority_url().await;
         let refusal = "a majority of the nodes must respond at their recorded addresses, and have the same tier_url";
         let url = url.ok_or_else(|| AdminError::Impossible(refusal.to_owned()))?;
@@ -166,9 +160,7 @@ impl Admin {
             }
         };
         try_join_all(self.manager.groups().into_iter().map(relocate)).await?;
-        if self.state().has(Feature::BucketOwner) {
-            self.commands.run(Command::ClaimBucket(Claim::Any)).await?;
-        }
+        self.commands.run(Command::ClaimBucket(Claim::Any)).await?;
         Ok(url)
     }
 
@@ -176,9 +168,8 @@ impl Admin {
     /// runs, it contests the folder again.
     ///
     /// # Errors
-    /// Before cluster version 7, and if the meta group has no leader.
+    /// If the meta group has no leader.
     pub async fn claim_tier(&self) -> Result<(), AdminError> {
-        self.require(Feature::BucketOwner)?;
         if self.tier().is_some_and(|tier| tier.is_contested) {
             self.commands.run(Command::ClaimBucket(Claim::Marked)).await?;
         }

@@ -139,7 +139,6 @@ impl Fitter {
             folder,
             group: None,
             extents: Vec::new(),
-            compresses: store.rules()?.has(Feature::CompressedBackups),
             disk: Arc::clone(&self.manager.context().disk),
             work: Arc::clone(&self.manager.context().work),
             export_bytes: self.manager.group(folder).map_or(0, |group| group.host.store_bytes()),

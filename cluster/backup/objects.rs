@@ -110,7 +110,7 @@ async fn object_frame(tier: &Tier, origin: &Origin, object: Object, began: Insta
         return Ok(None);
     };
     // An object with an index has compressed blocks.
-    let compresses = origin.compresses && index_bytes(&data).is_none();
+    let compresses = index_bytes(&data).is_none();
     let cost = if compresses {
         Cost::encoding(data.len())
     } else {

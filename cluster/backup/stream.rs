@@ -49,7 +49,6 @@ pub(crate) struct Origin {
     pub(crate) group: Option<(Arc<Group>, Hold)>,
     /// Of objects that have any of these extents, only those are sent, as rows. Sorted by object and offset.
     pub(crate) extents: Vec<Extent>,
-    pub(crate) compresses: bool,
     pub(crate) disk: Arc<DiskSpace>,
     /// Where the download shows its progress.
     pub(crate) work: Arc<WorkBoard>,
@@ -57,7 +56,7 @@ pub(crate) struct Origin {
     pub(crate) export_bytes: u64,
 }
 
-/// Streams the backup file of the group `id`. Before cluster version 6, `export` must be ready.
+/// Streams the backup file of the group `id`.
 pub(crate) fn stream(
     cluster: &str,
     id: u64,
@@ -85,7 +84,6 @@ pub(crate) fn stream(
             let download = Download {
                 export: Some((export, Bytes::new())),
                 spool: None,
-                compresses: origin.compresses,
                 disk: Arc::clone(&origin.disk),
                 exported_bytes: 0,
                 framed_bytes: 0,
@@ -119,7 +117,6 @@ struct Download {
     export: Option<(Box<dyn Export>, Bytes)>,
     /// The temporary file, and the range of it that is not sent yet.
     spool: Option<(File, Range<u64>)>,
-    compresses: bool,
     disk: Arc<DiskSpace>,
     /// What was read from the export, and its size as frames.
     exported_bytes: u64,
@@ -179,7 +176,7 @@ impl Download {
         let bytes = if chunk.is_empty() {
             // No frame is sent, as an empty one would mark the end of the file.
             chunk
-        } else if self.compresses && !is_first {
+        } else if !is_first {
             compressed_frame(&chunk)
         } else {
             frame(&chunk)

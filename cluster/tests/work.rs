@@ -98,7 +98,7 @@ async fn erasure_shows_progress() {
     let (_place, node) = filled_node().await;
     let admin = node.admin();
     let (work, begun) = tokio::join!(partly_done(&node, "erasure", "rewriting"), admin.erase(None));
-    begun.unwrap();
+    assert_ne!(begun.state, "failed");
     assert!(work.total_bytes >= DATA_BYTES * 3 / 4, "{work:?}");
     until_ended(&node, "erasure").await;
 }

@@ -17,52 +17,39 @@ pub struct Status {
     pub cluster: String,
     pub answered_by: u64,
     /// The version of the control plane's state.
-    #[serde(default)]
     pub version: u64,
     /// Decides which rules the nodes apply.
-    #[serde(default = "first_version")]
     pub cluster_version: u32,
     pub meta_leader: Option<u64>,
     pub groups: usize,
     pub groups_without_leader: Vec<u64>,
     /// The groups that need a replica for which no node has room.
-    #[serde(default)]
     pub groups_without_room: Vec<u64>,
     pub silent_nodes: Vec<u64>,
-    #[serde(default)]
     pub unfit_leaders: Vec<u64>,
     pub moves: usize,
     pub wanted_replicas: usize,
-    #[serde(default)]
     pub replication_factor: u32,
     /// Any one node may be stopped: all nodes serve, all groups are complete and healthy, and no move, split or recovery is
     /// pending.
     pub settled: bool,
     pub nodes: Vec<Node>,
-    #[serde(default)]
     pub problems: Vec<ReplicaProblem>,
     #[serde(flatten)]
     pub health: Health,
-    #[serde(default)]
     pub warnings: Vec<String>,
     /// Those of `warnings` that concern the cold tier.
-    #[serde(default)]
     pub tier_warnings: Vec<String>,
     /// Work that waits for other work on the same group.
-    #[serde(default)]
     pub waits: Vec<LeaseWait>,
     /// The progress of copies, splits, scrubs, erasures and backups, with one item for each kind that is in progress.
-    #[serde(default)]
     pub work: Vec<WorkSummary>,
     /// The compared settings in which nodes differ, each with a description of its values.
-    #[serde(default)]
     pub differing_settings: BTreeMap<String, String>,
     /// Whether a node without authentication refuses to serve.
-    #[serde(default)]
     pub requires_auth: bool,
     pub recovery: Option<Recovery>,
     /// Configured nodes that have never joined.
-    #[serde(default)]
     pub missing_nodes: usize,
     /// The cold tier, if a node has one or needs one. Counters begin at each node's start.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -76,15 +63,9 @@ pub struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub splits: Option<Splits>,
     /// The groups that have been counted, as in `Group`.
-    #[serde(default)]
     pub group_sizes: Vec<GroupSize>,
     /// Up to 20 of the clients that were refused in the last minute, the most refused first.
-    #[serde(default)]
     pub refused: Vec<Refused>,
-}
-
-fn first_version() -> u32 {
-    1
 }
 
 #[derive(Debug, Serialize, Deserialize)]

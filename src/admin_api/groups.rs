@@ -24,7 +24,6 @@ pub struct Group {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub r#move: Option<Move>,
     /// Its share of the 4,096 slots that stream names hash to.
-    #[serde(default)]
     pub slots: usize,
     /// The group that it was split from.
     pub parent: Option<u64>,
@@ -76,8 +75,7 @@ pub struct TransferBegun {
     pub group: u64,
     pub node: u64,
     /// Whether the balancer is known to leave it there for ten minutes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub pinned: Option<bool>,
+    pub pinned: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -132,7 +130,6 @@ pub struct Splits {
     /// Why the current split cannot go on, or the next cannot begin.
     pub waiting_for: Option<String>,
     /// Whether the next split only waits for replicas that are moving.
-    #[serde(default)]
     pub waits_for_moves: bool,
     /// Why the last split was aborted.
     pub failure: Option<String>,

@@ -14,8 +14,9 @@
 //! A new route needs a row in `routes` and a handler in `src/server/admin`. After any change, `cargo test -p weir-admin-api`
 //! rewrites `openapi.json`, from which the console takes its types. Doc comments become its descriptions.
 //!
-//! Invariants, because the command line may be older or newer than the server:
-//! - A field that is added to a response is optional, or has a default. A default for all fields would accept any object.
+//! Invariants, because the command line and the server may be one release apart:
+//! - A field that is added to a response is optional, or has a default until the next release. A default for all fields would
+//!   accept any object.
 //! - A field that is added to a request is left out while it is unused, as servers refuse unknown fields.
 //! - States and kinds are strings, so that an unknown one can be read and shown.
 
@@ -96,21 +97,5 @@ mod tests {
         assert!(from_value::<NodeHealth>(json!({})).is_err());
         assert!(from_value::<Process>(json!({})).is_err());
         assert!(from_value::<Login>(json!({})).is_err());
-    }
-
-    #[test]
-    fn reports_of_older_servers_are_read() {
-        let tier = json!({
-            "url": "s3://a", "groups": 1, "recalling_groups": 0, "local_bytes": 0, "tiered_bytes": 0, "objects": 0,
-            "object_bytes": 0, "requests": {}, "failures": 0, "uploaded_bytes": 0, "downloaded_bytes": 0,
-            "requests_per_gib": null, "problems": {"1": "no response"},
-        });
-        assert!(!from_value::<Tier>(tier).unwrap().is_contested);
-        let policy = json!({"prefix": "a", "retain_all": true, "pending": false});
-        assert!(!from_value::<Policy>(policy).unwrap().each_child);
-        let process = json!({"version": "0.1.0", "os": "linux", "arch": "x86_64", "cpus": 2, "settings": {}});
-        assert!(from_value::<Process>(process).unwrap().shared_settings.is_empty());
-        let token = json!({"name": "a", "grants": [], "expires_at": null});
-        assert_eq!(from_value::<Token>(token).unwrap().limits, None);
     }
 }

@@ -16,7 +16,6 @@ pub struct Nodes {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Node {
     pub id: u64,
-    #[serde(default)]
     pub uuid: String,
     pub peer_address: String,
     pub client_address: String,
@@ -24,7 +23,6 @@ pub struct Node {
     pub zone: String,
     #[cfg_attr(test, schemars(extend("enum" = ["active", "draining", "lost", "removed"])))]
     pub state: String,
-    #[serde(default = "presumed_to_answer")]
     pub answers: bool,
     pub replicas: usize,
     pub votes_in_meta_group: bool,
@@ -43,10 +41,6 @@ pub struct Node {
     pub trouble: Option<String>,
 }
 
-fn presumed_to_answer() -> bool {
-    true
-}
-
 /// The cluster versions that a node supports.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -57,7 +51,6 @@ pub struct Versions {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default)]
 pub struct Health {
     pub node_health: Vec<NodeHealth>,
     pub cordoned_nodes: Vec<u64>,
@@ -80,9 +73,7 @@ pub struct NodeHealth {
     pub cause: Option<String>,
     /// The cause as a sentence.
     pub detail: Option<String>,
-    #[serde(default)]
     pub may_lead: bool,
-    #[serde(default)]
     pub is_ready: bool,
 }
 
@@ -110,7 +101,6 @@ pub struct Process {
     pub cpus: usize,
     pub settings: BTreeMap<String, String>,
     /// What a new node needs: the compared settings that differ from their defaults.
-    #[serde(default)]
     pub shared_settings: BTreeMap<String, String>,
 }
 

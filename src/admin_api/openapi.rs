@@ -102,7 +102,7 @@ fn tidy(schema: &mut Schema) {
     }
 }
 
-/// The defaults of a response only serve to read older servers, and its bounds are those of Rust's integers.
+/// The defaults of a response only serve to read it, and its bounds are those of Rust's integers.
 fn tidy_response(schema: &mut Schema) {
     for key in ["default", "minimum", "maximum"] {
         schema.remove(key);

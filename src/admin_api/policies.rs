@@ -16,12 +16,9 @@ pub struct Policy {
     pub prefix: String,
     pub retain_bytes: Option<u64>,
     pub retain_seconds: Option<u64>,
-    #[serde(default)]
     pub retain_all: bool,
-    #[serde(default)]
     pub delete_when_empty: bool,
     /// Applies to each child separately, and has no totals.
-    #[serde(default)]
     pub each_child: bool,
     pub max_bytes: Option<u64>,
     pub max_streams: Option<u64>,
@@ -48,7 +45,7 @@ pub struct Set {
     pub delete_when_empty: Option<bool>,
     pub max_bytes: Option<u64>,
     pub max_streams: Option<u64>,
-    /// Counts the subscriptions whose ids lie at or below the prefix. Needs cluster version 7.
+    /// Counts the subscriptions whose ids lie at or below the prefix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_subscriptions: Option<u64>,
     /// Change nothing, and return the usage with `drops`.
@@ -93,17 +90,13 @@ pub struct Usage {
     pub prefix: String,
     pub bytes: u64,
     /// The part of bytes that is in the cold tier.
-    #[serde(default)]
     pub tiered_bytes: u64,
     pub streams: u64,
     /// The largest prefixes a level below.
     pub prefixes: Vec<PrefixUsage>,
     /// Not all prefixes were ranked.
-    #[serde(default)]
     pub truncated: bool,
-    #[serde(default)]
     pub largest: Vec<StreamUsage>,
-    #[serde(default)]
     pub busiest: Vec<StreamUsage>,
     /// The quota of exactly this path, its own or as a child, with its running totals.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -129,9 +122,8 @@ pub struct StreamUsage {
     pub bytes_per_minute: u64,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default)]
 pub struct Quota {
     pub max_bytes: Option<u64>,
     pub max_streams: Option<u64>,

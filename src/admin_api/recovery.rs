@@ -35,7 +35,6 @@ pub struct RecoveryPlan {
     pub switches_to_version: Option<u32>,
     pub groups: Vec<GroupPlan>,
     /// Everything that the cluster loses, in words.
-    #[serde(default)]
     pub drops: Vec<String>,
     /// Of the survivors and the lost nodes, by node.
     #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]

@@ -72,9 +72,7 @@ pub struct NodeScrub {
     pub stores_done: u64,
     pub bytes: u64,
     /// Objects of the cold tier that are verified.
-    #[serde(default)]
     pub objects: u64,
-    #[serde(default)]
     pub object_bytes: u64,
     /// Why the bucket was not verified.
     pub bucket_error: Option<String>,

@@ -119,14 +119,10 @@ routes! {
             () => Json<nodes::Nodes>, 200 "OK";
 
         /// Keep leadership off a node, without moving its replicas.
-        ///
-        /// Needs cluster version 8.
         CordonNode(node: u64): POST "/v1/cluster/nodes/{node}/cordon", Administer, Audit::Always,
             Json<NoArguments> => Json<nodes::NodeChanged>, 200 "Done";
 
         /// Let a cordoned node lead again.
-        ///
-        /// Needs cluster version 8.
         UncordonNode(node: u64): POST "/v1/cluster/nodes/{node}/uncordon", Administer, Audit::Always,
             Json<NoArguments> => Json<nodes::NodeChanged>, 200 "Done";
 

@@ -26,18 +26,13 @@ pub struct Tier {
     #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
     pub problems: BTreeMap<u64, String>,
     /// Data that streams need, and the bucket has lost.
-    #[serde(default)]
     pub lost_bytes: u64,
-    #[serde(default)]
     pub lost_streams: u64,
     /// A few per group.
-    #[serde(default)]
     pub lost: Vec<LostStream>,
     /// Objects of another cluster with this id.
-    #[serde(default)]
     pub unknown_objects: u64,
     /// Another cluster uses the folder, or has used it. No object is deleted.
-    #[serde(default)]
     pub is_contested: bool,
 }
 

@@ -41,8 +41,7 @@ fn known_limits<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Own
     serde_json::from_value(Value::Object(limits)).map_err(serde::de::Error::custom)
 }
 
-/// Each replaces a setting `client_max_*` on every node. 0 means no limit, and null leaves the node's. Needs cluster
-/// version 7.
+/// Each replaces a setting `client_max_*` on every node. 0 means no limit, and null leaves the node's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TokenLimits"))]
 #[serde(deny_unknown_fields)]

@@ -131,7 +131,6 @@ impl PointView {
             folder: id,
             group: Some((Arc::clone(&self.group), HOLD)),
             extents,
-            compresses: true,
             disk: Arc::clone(&self.group.context().disk),
             work: Arc::clone(&self.group.context().work),
             // A client chooses the ranges, which may reach beyond the streams.

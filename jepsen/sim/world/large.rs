@@ -289,10 +289,7 @@ impl World {
         let job = self.command(node, async move |admin| admin.erase(id).await);
         let progress = self.finish("an erasure shows its progress", job)?;
         trace::line(&format!("{progress:?}"));
-        match progress {
-            Some(Ok(progress)) => Ok(progress),
-            refusal => Err(violated("an erasure begins", format!("{refusal:?}"))),
-        }
+        progress.ok_or_else(|| violated("an erasure begins", "its node has ended".to_owned()))
     }
 
     /// Repeats an operator's attempt until it succeeds.

@@ -124,7 +124,7 @@ pub(super) async fn transfer(client: &ApiClient, args: &TransferArgs, json: bool
         return report(json, &response, &format!("node {to} was asked to lead group {group}"));
     }
     let mut last_request: Option<(Instant, Value)> = None;
-    let mut pinned = None;
+    let mut pinned = true;
     let poll = async || {
         // A replica that lacks an entry at that moment does not take over, and nothing reports this.
         let is_recent = last_request
@@ -152,8 +152,8 @@ pub(super) async fn transfer(client: &ApiClient, args: &TransferArgs, json: bool
     report(json, &response, &format!("node {to} leads group {group}"))
 }
 
-fn warn_unless_pinned(pinned: Option<bool>) {
-    if pinned == Some(false) {
+fn warn_unless_pinned(pinned: bool) {
+    if !pinned {
         print_stderr(format_args!(
             "weir: the balancer may revert this transfer soon, because the meta group did not respond"
         ));

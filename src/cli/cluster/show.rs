@@ -436,14 +436,16 @@ mod tests {
     fn status(changes: &serde_json::Value) -> Status {
         let node = |id: u64, answers: bool| {
             json!({
-                "id": id, "peer_address": "", "client_address": "", "admin_address": "", "zone": "", "state": "active",
+                "id": id, "uuid": "", "peer_address": "", "client_address": "", "admin_address": "", "zone": "", "state": "active",
                 "replicas": 1, "votes_in_meta_group": true, "answers": answers,
             })
         };
-        let mut status = json!({
-            "cluster": "c", "answered_by": 1, "meta_leader": 1, "groups": 1, "groups_without_leader": [], "moves": 0,
-            "wanted_replicas": 1, "silent_nodes": [], "settled": true, "nodes": [node(1, true), node(2, false)],
+        let mut status = json!(Status {
+            meta_leader: Some(1),
+            settled: true,
+            ..Status::default()
         });
+        status["nodes"] = json!([node(1, true), node(2, false)]);
         for (key, value) in changes.as_object().unwrap() {
             status[key] = value.clone();
         }
@@ -479,7 +481,10 @@ mod tests {
 
     #[test]
     fn status_names_sick_node_and_cause() {
-        let stalled = json!({"node": 1, "status": "stalled", "cause": "disk-stalled", "detail": "its disk hangs"});
+        let stalled = json!({
+            "node": 1, "status": "stalled", "cause": "disk-stalled", "detail": "its disk hangs", "may_lead": false,
+            "is_ready": false,
+        });
         let sick = status(&json!({"settled": false, "node_health": [stalled], "cordoned_nodes": [1, 2]}));
         assert_eq!(unsettled(&sick).unwrap(), "node 1 is stalled (disk-stalled)");
         let text = node_reports_table(&sick.nodes, &sick.health);

@@ -16,10 +16,8 @@ export type Group = Schemas["Group"]
 /** The cluster, without its removed nodes. */
 async function getCluster(signal: AbortSignal): Promise<Cluster> {
   const cluster = jsonOf<Cluster>(await send({ path: "v1/cluster", timeoutMs: 15_000 }, signal))
-  // Behind a load balancer, an older node may respond.
-  const { node_health = [], cordoned_nodes = [], work = [] } = cluster
   const nodes = cluster.nodes.filter((node) => node.state !== "removed")
-  return { ...cluster, node_health, cordoned_nodes, work, nodes }
+  return { ...cluster, nodes }
 }
 
 async function listGroups(signal: AbortSignal): Promise<Group[]> {

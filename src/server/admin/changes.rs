@@ -35,7 +35,7 @@ async fn transfer(call: Call<routes::TransferLeadership>, request: Transfer) -> 
     Ok(TransferBegun {
         group,
         node: request.node,
-        pinned: Some(pinned),
+        pinned,
     })
 }
 
@@ -91,7 +91,7 @@ async fn scrub(call: Call<routes::StartScrub>, _: NoArguments) -> Result<Scrub, 
 }
 
 async fn erase(call: Call<routes::Erase>, request: Erase) -> Result<Erasure, Problem> {
-    Ok(call.node()?.erase(request.id).await?)
+    Ok(call.node()?.erase(request.id).await)
 }
 
 async fn split(call: Call<routes::SplitGroup>, _: NoArguments) -> Result<SplitAccepted, Problem> {

@@ -10,7 +10,6 @@ use weir_auth::token::{PREFIX, SecretHash};
 use weir_auth::{Grant, Grants, OwnLimits, check_expiry};
 use weir_cluster::meta::{Command, MetaState, TokenInfo};
 use weir_http::bearer_token;
-use weir_protocol::Feature;
 
 use super::Admin;
 use super::problem::{Code, Problem};
@@ -112,10 +111,6 @@ async fn create(call: Call<routes::CreateToken>, request: Create) -> Result<Toke
         ));
     }
     check_expiry(request.expires_at.unwrap_or(0)).map_err(|error| invalid(error.to_string()))?;
-    if !request.limits.is_empty() {
-        // An older node would not enforce them.
-        call.node()?.require(Feature::TenantLimits)?;
-    }
     let token = TokenInfo {
         hash,
         grants: [grants.to_texts(), stored_limits(request.limits)].concat(),

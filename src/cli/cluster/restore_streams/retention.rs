@@ -75,14 +75,19 @@ mod tests {
 
     #[test]
     fn longest_path_with_limits_applies() {
-        let policies = json!({"policies": [
-            {"prefix": "", "retain_bytes": 1, "pending": false},
-            {"prefix": "users", "retain_bytes": 2, "pending": false},
-            {"prefix": "users/4", "retain_all": true, "pending": false},
-            {"prefix": "users/*", "retain_bytes": 3, "each_child": true, "pending": false},
-            {"prefix": "users/5", "max_bytes": 9, "pending": false},
-            {"prefix": "old/*", "retain_bytes": 4, "pending": false},
+        let mut policies = json!({"policies": [
+            {"prefix": "", "retain_bytes": 1},
+            {"prefix": "users", "retain_bytes": 2},
+            {"prefix": "users/4", "retain_all": true},
+            {"prefix": "users/*", "retain_bytes": 3, "each_child": true},
+            {"prefix": "users/5", "max_bytes": 9},
+            {"prefix": "old/*", "retain_bytes": 4},
         ]});
+        for policy in policies["policies"].as_array_mut().unwrap() {
+            for flag in ["retain_all", "delete_when_empty", "each_child", "pending"] {
+                policy[flag] = json!(policy[flag] == true);
+            }
+        }
         let policies: Policies = serde_json::from_value(policies).unwrap();
         for (name, bytes) in [
             ("users2", Some(1)),
