@@ -7,19 +7,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{self, FutureExt as _, TryFutureExt as _};
 use futures_util::stream::Stream;
-use weir_meta::Command;
+use weir_meta::{Command, NodeId};
 use weir_proto::meta::BackupPoint;
 use weir_protocol::StreamFault;
 use weir_storage::contract::Export;
 
 use super::tier_repair::failed;
-use super::{Admin, AdminError};
+use super::{AdminError, AdminInputs, Control, LocalNode, Recoveries};
 use crate::backup::points::PointView;
 use crate::backup::{self, Hold};
+use crate::control::Commands;
 use crate::erasure::await_releases;
 use crate::group::Group;
-use crate::lease::Work;
+use crate::lease::{Leases, Work};
+use crate::replicas::ReplicaManager;
 use crate::retention::free_unpinned;
+use crate::streams::ClusterStreams;
 use crate::tier::{LOSS_ADVICE, Tier, losses, lost_from_pb};
 
 /// How long a backup's response waits for its preparation. A failure within this time gets an error status and a cause.
@@ -28,18 +31,50 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a backup's request waits for a split. The response has not begun by then, so it can have an error status.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(15);
 
-impl Admin {
+/// Backups of the cluster, and of the surviving nodes without a majority.
+pub struct Backups {
+    pub(super) control: Arc<Control>,
+    local: Arc<LocalNode>,
+    pub(super) recovery: Arc<Recoveries>,
+    commands: Arc<Commands>,
+    leases: Arc<Leases>,
+    pub(super) manager: Arc<ReplicaManager>,
+    streams: Arc<ClusterStreams>,
+    pub(super) cold_tier: Arc<Tier>,
+    pub(super) node: NodeId,
+}
+
+impl Backups {
+    pub(super) fn new(
+        inputs: &AdminInputs,
+        control: &Arc<Control>,
+        local: &Arc<LocalNode>,
+        recovery: &Arc<Recoveries>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            control: Arc::clone(control),
+            local: Arc::clone(local),
+            recovery: Arc::clone(recovery),
+            commands: Arc::clone(&inputs.reconciler.commands),
+            leases: Arc::clone(&inputs.reconciler.leases),
+            manager: Arc::clone(&inputs.manager),
+            streams: Arc::clone(&inputs.subscriptions.streams),
+            cold_tier: Arc::clone(&inputs.repairs.tier),
+            node: NodeId(inputs.manager.context().node),
+        })
+    }
+
     /// The backup file of `group`. It includes every write that was acknowledged before this call.
     ///
     /// # Errors
     /// [`AdminError`], also when this node has no replica of the group.
     pub async fn backup(&self, group: u64) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>, AdminError> {
-        self.check_intact(group)?;
-        let hosted = self.hosted_group(group)?;
+        self.local.check_intact(group)?;
+        let hosted = self.local.hosted_group(group)?;
         // An export moves the latest writes into the store's cache, where the estimate misses them until a checkpoint.
         let export_bytes = hosted.host.store_bytes();
         let settled = self.settle(Arc::clone(&hosted));
-        let tier = Arc::clone(&self.tier);
+        let tier = Arc::clone(&self.cold_tier);
         let exported = Arc::clone(&hosted);
         let mut export = async move {
             settled.await?;
@@ -59,26 +94,32 @@ impl Admin {
             disk: Arc::clone(&self.manager.context().disk),
             work: Arc::clone(&self.manager.context().work),
         };
-        let tier = Arc::clone(&self.tier);
-        Ok(backup::stream(&self.cluster_id(), group, origin, export, tier))
+        let tier = Arc::clone(&self.cold_tier);
+        Ok(backup::stream(&self.control.cluster_id(), group, origin, export, tier))
     }
 
     /// A view of `group` for a backup point. It includes every write that was acknowledged before this call.
     ///
     /// # Errors
-    /// As [`Admin::backup`].
+    /// As [`Backups::backup`].
     pub async fn point_view(&self, group: u64) -> Result<PointView, AdminError> {
-        self.check_intact(group)?;
-        let hosted = self.hosted_group(group)?;
+        self.local.check_intact(group)?;
+        let hosted = self.local.hosted_group(group)?;
         let epoch = self.serving_epoch(group)?;
         self.settle(Arc::clone(&hosted)).await?;
         // A point takes single blocks, so objects with dropped payload can stay. Most points need no object at all, and go on
         // while the bucket fails.
-        if let Some(objects) = self.tier.of(Arc::clone(&hosted)) {
+        if let Some(objects) = self.cold_tier.of(Arc::clone(&hosted)) {
             let _ = tokio::time::timeout(PREPARE_TIMEOUT, objects.repack_damaged()).await;
         }
         let export = export(&hosted).await?;
-        let view = PointView::new(self.cluster_id(), epoch, hosted, Arc::clone(&self.tier), export);
+        let view = PointView::new(
+            self.control.cluster_id(),
+            epoch,
+            hosted,
+            Arc::clone(&self.cold_tier),
+            export,
+        );
         match view {
             Some(view) if self.serving_epoch(group)? == epoch => Ok(view),
             _ => Err(AdminError::Unavailable(format!(
@@ -91,13 +132,13 @@ impl Admin {
     fn serving_epoch(&self, group: u64) -> Result<u64, AdminError> {
         let standing = &self.manager.context().standing;
         standing.require_serving().map_err(|fault| unavailable(group, &fault))?;
-        Ok(self.state().epoch())
+        Ok(self.control.state().epoch())
     }
 
     /// Waits until a group keeps nothing for forks that were deleted, and is not handing over slots.
     fn settle(&self, group: Arc<Group>) -> impl Future<Output = Result<(), AdminError>> + Send + use<> {
-        let streams = Arc::clone(&self.subscriptions.streams);
-        let leases = Arc::clone(&self.reconciler.leases);
+        let streams = Arc::clone(&self.streams);
+        let leases = Arc::clone(&self.leases);
         async move {
             let id = group.id();
             let released = await_releases(&streams.router).await;
@@ -110,19 +151,16 @@ impl Admin {
 
     /// Records that a backup was completed now, so that monitoring can detect when backups stop.
     pub async fn record_backup(&self) -> Result<(), AdminError> {
-        self.execute(Command::RecordBackup(self.now_seconds())).await.map(drop)
-    }
-
-    /// The cluster's time, by which backups are recorded, in seconds since 1970.
-    #[must_use]
-    pub fn now_seconds(&self) -> u64 {
-        self.manager.context().time.wall().as_millis() / 1000
+        self.control
+            .execute(Command::RecordBackup(self.local.now_seconds()))
+            .await
+            .map(drop)
     }
 
     /// Records that a point was completed now. The next is due after `interval`, unless that is zero, and the next full copy after
     /// `full_due_in`, which is negative if it is overdue. Both are seconds.
     pub async fn record_point(&self, interval: u64, full_due_in: i64) -> Result<(), AdminError> {
-        let completed_at = self.now_seconds();
+        let completed_at = self.local.now_seconds();
         let point = BackupPoint {
             completed_at,
             interval,

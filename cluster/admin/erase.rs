@@ -7,8 +7,7 @@ use weir_consensus::peer::Method;
 use weir_meta::{GroupId, GroupInfo, NodeState};
 use weir_proto::control as pb;
 
-use super::Admin;
-use super::job::{JobReply, JobState, NodeJob};
+use super::jobs::{JobReply, JobState, Jobs, NodeJob};
 
 /// A random id of 53 bits, so that it is exact as a JSON number.
 fn new_id() -> u64 {
@@ -50,13 +49,13 @@ fn is_covered(groups: &BTreeMap<GroupId, GroupInfo>, jobs: &[NodeJob<pb::EraseRe
     })
 }
 
-impl Admin {
+impl Jobs {
     /// Without an `id`, begins to erase everything that is deleted, trimmed or expired now. With one, reports that erasure's
     /// progress, and begins it on the nodes that have no record of it.
     pub async fn erase(&self, id: Option<u64>) -> Erasure {
         let mut id = id.unwrap_or_else(new_id);
         let mut nodes = Vec::new();
-        for (node, info) in self.state().nodes() {
+        for (node, info) in self.control.state().nodes() {
             if info.state != NodeState::Removed {
                 nodes.push(node.0);
             }
@@ -66,7 +65,7 @@ impl Admin {
             JobState::Running
         } else if jobs.iter().any(|job| job.state != JobState::Complete) {
             JobState::Failed
-        } else if is_covered(self.state().groups(), &jobs) {
+        } else if is_covered(self.control.state().groups(), &jobs) {
             JobState::Complete
         } else {
             id = new_id();
@@ -80,7 +79,7 @@ impl Admin {
     }
 
     pub(super) fn erasure_warnings(&self) -> impl Iterator<Item = String> {
-        let others = self.upgrader.survey.latest().into_iter();
+        let others = self.survey.latest().into_iter();
         let reports = others.map(|(node, response)| (node, response.erasure));
         let reports = reports.chain([(self.node.0, self.eraser.report())]);
         reports

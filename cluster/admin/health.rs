@@ -3,37 +3,14 @@
 use std::collections::BTreeMap;
 
 use weir_admin_api::cluster::{LeaseWait, Status};
-use weir_admin_api::repair::ReplicaProblem;
 use weir_meta::MetaState;
-use weir_proto::control::{self as pb, replica_problem::Kind};
+use weir_proto::control as pb;
 
-use super::Admin;
+use super::overview::Overview;
 use super::recovery::last_recovery;
+use super::report::problems_of;
 use super::work::warnings_of;
 use crate::control::in_use;
-
-pub(super) fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<ReplicaProblem> {
-    let convert = |problem: pb::ReplicaProblem| ReplicaProblem {
-        node,
-        group: problem.group,
-        kind: match problem.kind() {
-            Kind::Damaged => "damaged",
-            Kind::DiskFull => "disk-full",
-            Kind::Lagging => "lagging",
-            Kind::Stopped => "stopped",
-            Kind::Diverged => "diverged",
-            Kind::RolledBack => "rolled-back",
-            Kind::Superseded => "superseded",
-            Kind::Interrupted => "interrupted",
-        }
-        .to_owned(),
-        file: problem.file,
-        stream: problem.stream,
-        cause: problem.cause,
-        repair_error: problem.repair_error,
-    };
-    problems.into_iter().map(convert).collect()
-}
 
 fn waits_of(node: u64, waits: Vec<pb::LeaseWait>) -> Vec<LeaseWait> {
     let convert = |wait: pb::LeaseWait| LeaseWait {
@@ -46,63 +23,44 @@ fn waits_of(node: u64, waits: Vec<pb::LeaseWait>) -> Vec<LeaseWait> {
     waits.into_iter().map(convert).collect()
 }
 
-/// A node's own repairs, for its metrics.
-#[derive(Debug)]
-pub struct RepairReport {
-    /// Its replicas that are not healthy.
-    pub problems: Vec<ReplicaProblem>,
-    /// Replicas that it has repaired since it started.
-    pub repaired: u64,
-    /// The bytes that its scrubs have read since it started.
-    pub scrubbed_bytes: u64,
-    /// How often it has rejoined as a new node since it started, because its files were damaged.
-    pub rejoins: u64,
-    /// The bytes that its erasures have copied and uploaded since it started.
-    pub erasure_bytes: u64,
-    /// Whether it has failed to erase something within `erase_within`.
-    pub is_erasure_overdue: bool,
-    /// The groups of the cluster that need a replica for which no node has room.
-    pub groups_without_room: u64,
-}
-
-impl Admin {
+impl Overview {
     /// The part of the status that needs an operator's attention, by the latest responses of the other nodes.
     pub(super) fn findings(&self) -> Status {
         let mut problems = problems_of(self.node.0, self.repairs.problems());
-        let mut waits = waits_of(self.node.0, self.reconciler.leases.waits());
-        for (node, response) in self.upgrader.survey.latest() {
+        let mut waits = waits_of(self.node.0, self.leases.waits());
+        for (node, response) in self.survey.latest() {
             problems.extend(problems_of(node, response.problems));
             waits.extend(waits_of(node, response.waits));
         }
         problems.sort_by_key(|problem| (problem.node, problem.group));
         waits.sort_by_key(|wait| (wait.group, wait.node));
 
-        let state = self.state();
+        let state = self.control.state();
         let mut warnings = self.node_warnings();
         for node in self.repairs.dead_nodes(&state) {
             warnings.push(format!(
                 "node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any"
             ));
         }
-        let groups_without_room = self.groups_without_room();
-        warnings.extend(self.room_warning(&groups_without_room));
-        let work = self.work();
+        let groups_without_room = self.control.groups_without_room();
+        warnings.extend(self.control.room_warning(&groups_without_room));
+        let work = self.work.of_all_nodes();
         warnings.extend(work.iter().flat_map(warnings_of));
         warnings.extend(zone_warnings(&state));
-        if !self.is_splitting(&state) {
+        if !self.splits.is_splitting(&state) {
             warnings.extend(size_warning(&state));
         }
-        warnings.extend(self.split_warning(&state));
-        warnings.extend(self.erasure_warnings());
-        warnings.extend(self.recovery_warnings(&state));
-        warnings.extend(self.auth_warning());
-        let differing_settings = self.differing_settings();
+        warnings.extend(self.splits.split_warning(&state));
+        warnings.extend(self.jobs.erasure_warnings());
+        warnings.extend(self.recovery.recovery_warnings(&state));
+        warnings.extend(self.settings.auth_warning());
+        let differing_settings = self.settings.differing_settings();
         for (key, values) in &differing_settings {
             warnings.push(format!(
                 "the setting {key} should be the same on all nodes, but is {values}"
             ));
         }
-        let tier_warnings = self.tier_warnings();
+        let tier_warnings = self.tier.tier_warnings();
         warnings.extend(tier_warnings.clone());
         Status {
             problems,
@@ -113,23 +71,9 @@ impl Admin {
             groups_without_room: groups_without_room.iter().map(|group| group.0).collect(),
             work,
             differing_settings,
-            requires_auth: self.requires_auth(),
+            requires_auth: self.settings.requires_auth(),
             recovery: last_recovery(&state),
             ..Status::default()
-        }
-    }
-
-    /// This node's repairs. Sends no requests.
-    #[must_use]
-    pub fn repair_report(&self) -> RepairReport {
-        RepairReport {
-            problems: problems_of(self.node.0, self.repairs.problems()),
-            repaired: self.repairs.repaired_replicas(),
-            scrubbed_bytes: self.repairs.scrubbed_bytes(),
-            rejoins: self.repairs.has_rejoined().into(),
-            erasure_bytes: self.eraser.rewritten_bytes(),
-            is_erasure_overdue: !self.eraser.report().overdue.is_empty(),
-            groups_without_room: self.groups_without_room().len() as u64,
         }
     }
 }

@@ -6,11 +6,11 @@ use weir_admin_api::cluster::Status;
 use weir_admin_api::repair::ReplicaProblem;
 use weir_meta::GroupId;
 
-use super::Admin;
+use super::overview::Overview;
 use crate::history::{Isolation, RECOVER};
 use crate::text;
 
-impl Admin {
+impl Overview {
     /// The next step if groups in `status` cannot elect a leader because nodes do not respond.
     pub(super) fn majority_warning(&self, status: &Status) -> Option<String> {
         let verdict = self.manager.context().standing.verdict();
@@ -18,7 +18,7 @@ impl Admin {
         if verdict.is_some_and(|verdict| verdict.isolation == Isolation::Superseded) {
             return None;
         }
-        let state = self.state();
+        let state = self.control.state();
         let mut leaderless = Vec::new();
         if status.meta_leader.is_none() {
             let voters = status.nodes.iter().filter(|node| node.votes_in_meta_group);

@@ -1,49 +1,48 @@
 //! The admin interface: what operators see and do.
 //!
-//! | file | contents |
+//! [`Admin`] has a part for each topic, and callers name the part. A part holds only what it needs, and uses only the parts
+//! before it. Its first file has its type.
+//!
+//! | part | files |
 //! |---|---|
-//! | `status` | the status of the cluster, its nodes and its groups |
-//! | `settled` | the pure function that decides whether a node may be stopped |
-//! | `health` | unhealthy replicas, warnings, work that waits |
-//! | `work` | the progress of the nodes' long work |
-//! | `placement` | moves that wait for their turn or for room; commands whose moves would not fit |
-//! | `report` | this node's measurements, for its metrics |
-//! | `samples` | what the server measures on each node: the last hour of its load, and its warnings |
-//! | `sizes` | the streams and bytes of each group |
-//! | `job` | collecting the progress of a job from all nodes |
-//! | `scrub`, `erase` | requesting these two jobs |
-//! | `lost_majority` | the next step for groups without a majority |
-//! | `recovery` | continuing with the surviving nodes |
-//! | `backups`, `survivors` | backing up the cluster, and the surviving nodes without a majority |
-//! | `settings` | the settings that differ between nodes; whether they need authentication |
-//! | `leadership` | transferring a group's leadership; cordoning a node |
-//! | `split` | splitting groups |
-//! | `retention` | policies and usage |
-//! | `tier` | the cold tier's status; recalling its payload |
-//! | `tier_repair` | data that the bucket has lost, and objects that are not in the cluster's index |
-//! | `node_health`, `readiness` | the status of each node; whether this one is ready |
-//! | `shutdown` | transferring leadership before this node shuts down |
+//! | [`Control`] | `control`, `placement` |
+//! | [`LocalNode`] | `local`, `readiness`, `report`, `shutdown` |
+//! | [`Samples`] | `samples` |
+//! | [`Settings`] | `settings` |
+//! | [`Subscriptions`] | `subscriptions` |
+//! | [`Policies`] | `policies`, `sizes` |
+//! | [`LongWork`] | `work` |
+//! | [`Jobs`] | `jobs`, `erase`, `scrub` |
+//! | [`Splitting`] | `splits` |
+//! | [`Tiering`] | `tier`, `tier_repair` |
+//! | [`Recoveries`] | `recovery` |
+//! | [`Backups`] | `backups`, `survivors` |
+//! | [`Overview`] | `overview`, `health`, `node_health`, `lost_majority`, `settled` |
+//! | [`Leaders`] | `leaders` |
 
 mod backups;
+mod control;
 mod erase;
 mod health;
-mod job;
-mod leadership;
+mod jobs;
+mod leaders;
+mod local;
 mod lost_majority;
 mod node_health;
+mod overview;
 mod placement;
+mod policies;
 mod readiness;
 mod recovery;
 mod report;
-mod retention;
 mod samples;
 mod scrub;
 mod settings;
 mod settled;
 mod shutdown;
 mod sizes;
-mod split;
-mod status;
+mod splits;
+mod subscriptions;
 mod survivors;
 mod tier;
 mod tier_repair;
@@ -52,60 +51,70 @@ mod work;
 use std::sync::Arc;
 
 use thiserror::Error;
-use tokio::sync::watch;
-use weir_admin_api::groups::ReplicaHash;
-use weir_consensus::blocking::blocking;
-use weir_consensus::peer::Peers;
-use weir_consensus::raft::ReplicatedState;
-use weir_meta::{Command, MetaState, NodeId, Outcome, Request};
-use weir_subscription::Code;
-use weir_subscription::api::SubscriptionApi;
+use weir_meta::NodeId;
 
 use crate::backup;
-use crate::control::{
-    CommandError, Commands, FailureDetector, MetaGroupState, Monitor, OwnSettings, UpgradeError, Upgrader,
-};
+use crate::control::{CommandError, FailureDetector, Monitor, OwnSettings, Reconciler, Upgrader};
 use crate::erasure::Eraser;
-use crate::group::{Group, HealthIssue};
 use crate::recovery::Recoverer;
 use crate::repair::Repairs;
 use crate::replicas::ReplicaManager;
-use crate::subscription::{NextKey, Service};
-use crate::tier::Tier;
+use crate::split::Splitter;
+use crate::subscription::Service;
 
-pub use health::RepairReport;
-pub use node_health::ProgressReport;
-pub use report::{ReplicaReport, Report};
+use backups::Backups;
+use control::Control;
+use jobs::Jobs;
+use leaders::Leaders;
+use local::LocalNode;
+use overview::Overview;
+use policies::Policies;
+use recovery::Recoveries;
+pub use report::{ProgressReport, RepairReport, ReplicaReport, Report};
+use samples::Samples;
+use settings::Settings;
+use splits::Splitting;
+use subscriptions::Subscriptions;
+use tier::Tiering;
+use work::LongWork;
 
 /// The admin interface of a node. Every node reports on the whole cluster.
 #[derive(Clone)]
 pub struct Admin {
-    commands: Arc<Commands>,
-    machine: Arc<MetaGroupState>,
-    manager: Arc<ReplicaManager>,
-    peers: Arc<Peers>,
-    upgrader: Arc<Upgrader>,
-    pub(crate) subscriptions: Arc<Service>,
-    pub(crate) repairs: Arc<Repairs>,
-    eraser: Arc<Eraser>,
-    pub(crate) tier: Arc<Tier>,
-    reconciler: crate::control::Reconciler,
-    pub(crate) splitter: Arc<crate::split::Splitter>,
-    pub(crate) recoverer: Arc<Recoverer>,
-    settings: OwnSettings,
-    node: NodeId,
-    configured_nodes: usize,
-    /// Held while a state is hashed. This limits the load to one hash at a time.
-    hashing: Arc<tokio::sync::Mutex<()>>,
-    /// Held while the replicas of all groups are asked for their status. These requests share links with heartbeats.
-    status_queries: Arc<tokio::sync::Mutex<()>>,
-    sizes: Arc<sizes::GroupSizes>,
+    /// The control plane's state, and commands to it.
+    pub control: Arc<Control>,
+    /// This node: its readiness, its measurements, its replicas and its shutdown.
+    pub local: Arc<LocalNode>,
+    /// What the server measures on each node: the last hour of its load, its warnings, and the clients that it refuses.
+    pub samples: Arc<Samples>,
+    /// The settings that differ between nodes, and whether nodes need authentication.
+    pub settings: Arc<Settings>,
+    /// All subscriptions, and the key that signs webhooks.
+    pub subscriptions: Arc<Subscriptions>,
+    /// Policies, usage, and the sizes of the groups.
+    pub policies: Arc<Policies>,
+    /// The progress of the nodes' long work.
+    pub work: Arc<LongWork>,
+    /// Scrubs and erasures on all nodes.
+    pub jobs: Arc<Jobs>,
+    /// Splits of groups.
+    pub splits: Arc<Splitting>,
+    /// The cold tier's status, its recall, and the repair of its bucket.
+    pub tier: Arc<Tiering>,
+    /// Continuing with the surviving nodes.
+    pub recovery: Arc<Recoveries>,
+    /// Backups of the cluster, and of the surviving nodes without a majority.
+    pub backups: Arc<Backups>,
+    /// The status of the cluster, its nodes and its groups.
+    pub overview: Arc<Overview>,
+    /// Transferring a group's leadership, and cordoning a node.
+    pub leaders: Arc<Leaders>,
 }
 
 /// What the admin interface works with.
-pub(crate) struct AdminParts {
-    pub(crate) reconciler: crate::control::Reconciler,
-    pub(crate) splitter: Arc<crate::split::Splitter>,
+pub(crate) struct AdminInputs {
+    pub(crate) reconciler: Reconciler,
+    pub(crate) splitter: Arc<Splitter>,
     pub(crate) manager: Arc<ReplicaManager>,
     pub(crate) upgrader: Arc<Upgrader>,
     pub(crate) subscriptions: Arc<Service>,
@@ -134,202 +143,72 @@ pub enum AdminError {
     Impossible(String),
 }
 
-fn no_replica(group: u64) -> AdminError {
-    AdminError::Unknown(format!("there is no replica of group {group} on this node"))
-}
-
 impl Admin {
     /// Must be called within a tokio runtime.
-    pub(crate) fn new(parts: AdminParts) -> Self {
-        let AdminParts {
-            reconciler,
-            splitter,
-            manager,
-            upgrader,
-            subscriptions,
-            repairs,
-            eraser,
-            recoverer,
-            settings,
-            configured_nodes,
-        } = parts;
-        backup::remove_scratch(&manager.options().dir);
-        let crate::control::Reconciler {
-            commands,
-            machine,
-            peers,
-            ..
-        } = reconciler.clone();
-        let node = NodeId(manager.context().node);
-        let tier = Arc::clone(&repairs.tier);
-        let context = manager.context();
+    pub(crate) fn new(inputs: &AdminInputs) -> Self {
+        backup::remove_scratch(&inputs.manager.options().dir);
+        let context = inputs.manager.context();
         let monitor = Monitor {
-            commands: Arc::downgrade(&commands),
-            machine: Arc::downgrade(&machine),
-            manager: Arc::downgrade(&manager),
+            commands: Arc::downgrade(&inputs.reconciler.commands),
+            machine: Arc::downgrade(&inputs.reconciler.machine),
+            manager: Arc::downgrade(&inputs.manager),
             detector: FailureDetector {
-                peers: Arc::clone(&peers),
+                peers: Arc::clone(&inputs.reconciler.peers),
                 time: Arc::clone(&context.time),
                 health: Arc::clone(&context.health),
-                node: node.0,
+                node: context.node,
             },
         };
         context.supervisor.spawn("failure-detector", monitor, Monitor::run);
-        Self {
-            commands,
-            machine,
-            manager,
-            peers,
-            upgrader,
-            subscriptions,
-            repairs,
-            eraser,
-            tier,
-            reconciler,
-            splitter,
-            recoverer,
-            settings,
-            configured_nodes,
-            node,
-            hashing: Arc::default(),
-            status_queries: Arc::default(),
-            sizes: Arc::default(),
-        }
-    }
 
-    fn state(&self) -> Arc<MetaState> {
-        Arc::clone(&self.machine.states().borrow())
-    }
-
-    /// Fails unless this node has an open replica of the group.
-    fn hosted_group(&self, id: u64) -> Result<Arc<Group>, AdminError> {
-        match self.manager.group(id) {
-            Some(group) if group.host.local().is_some() => Ok(group),
-            _ => Err(no_replica(id)),
-        }
-    }
-
-    /// This node's own view, for its metrics. Sends no requests.
-    #[must_use]
-    pub fn report(&self) -> Report {
-        Report::new(
-            &self.state(),
-            self.commands.replica(),
-            &self.manager,
-            &self.subscriptions,
-        )
-    }
-
-    /// The control plane's state on this node, and every later one.
-    #[must_use]
-    pub fn states(&self) -> watch::Receiver<Arc<MetaState>> {
-        self.machine.states()
-    }
-
-    /// Whether [`Self::states`] has every command that was acknowledged before this call. This needs a majority of the meta
-    /// group, but no leader.
-    pub async fn confirm_state(&self) -> bool {
-        self.commands.confirm_state().await
-    }
-
-    /// Runs a command on the control plane, if the nodes have room for its moves.
-    pub async fn execute<R: Request + Clone>(&self, request: R) -> Result<Outcome<R::Reply>, AdminError> {
-        self.check_room(request.clone().into_command()).await?;
-        Ok(self.commands.run(request).await?)
-    }
-
-    /// Replaces a token's grants and limits, unless it has been revoked.
-    ///
-    /// # Errors
-    /// [`AdminError`].
-    pub async fn update_token(&self, name: &str, token: weir_meta::TokenInfo) -> Result<(), AdminError> {
-        let name = name.to_owned();
-        self.commands.run(Command::UpdateToken { name, token }).await?;
-        Ok(())
-    }
-
-    /// Raises the cluster version to the newest one that all nodes in use support, and returns it.
-    ///
-    /// # Errors
-    /// [`AdminError`]. It names a node that does not support a newer version.
-    pub async fn upgrade(&self) -> Result<u32, AdminError> {
-        self.upgrader.upgrade().await.map_err(|error| match error {
-            UpgradeError::Command(error) => AdminError::Command(error),
-            other => AdminError::Unavailable(other.to_string()),
-        })
-    }
-
-    /// Publishes a new key for the signatures of webhooks, which replaces the present one later.
-    pub async fn rotate_signing_key(&self) -> Result<NextKey, AdminError> {
-        self.subscriptions
-            .rotate_key()
-            .await
-            .map_err(|refusal| match refusal.code() {
-                Code::NotSupported => AdminError::Impossible(refusal.to_string()),
-                _ => AdminError::Unavailable(refusal.to_string()),
-            })
-    }
-
-    /// All subscriptions, whatever the login.
-    #[must_use]
-    pub fn subscription_api(&self) -> Arc<dyn SubscriptionApi> {
-        Arc::clone(&self.subscriptions) as Arc<dyn SubscriptionApi>
-    }
-
-    /// Hashes the state of this node's replica of `group`. Reads the whole state. Writes go on meanwhile.
-    pub async fn state_hash(&self, group: u64) -> Result<ReplicaHash, AdminError> {
-        let (replica, machine): (u64, Arc<dyn ReplicatedState>) = if group == 0 {
-            (
-                self.commands.replica().id(),
-                Arc::clone(&self.machine) as Arc<dyn ReplicatedState>,
-            )
-        } else {
-            let local = self.manager.group(group).and_then(|group| group.host.local());
-            let local = local.ok_or_else(|| no_replica(group))?;
-            (
-                local.replica.id(),
-                Arc::clone(&local.machine) as Arc<dyn ReplicatedState>,
-            )
-        };
-        let guard = Arc::clone(&self.hashing).lock_owned().await;
-        let task = blocking(move || {
-            // The task runs to completion even if the caller is cancelled, so it must own the guard.
-            let _guard = guard;
-            machine.state_hash()
+        let control = Control::new(inputs);
+        let local = LocalNode::new(inputs, &control);
+        let samples = Samples::new(inputs, &control);
+        let settings = Settings::new(inputs, &control);
+        let subscriptions = Subscriptions::new(inputs);
+        let policies = Policies::new(inputs);
+        let work = LongWork::new(inputs, &control);
+        let jobs = Jobs::new(inputs, &control);
+        let splits = Splitting::new(inputs, &control);
+        let tier = Tiering::new(inputs, &local);
+        let recovery = Recoveries::new(inputs, &control);
+        let backups = Backups::new(inputs, &control, &local, &recovery);
+        let overview = Arc::new(Overview {
+            control: Arc::clone(&control),
+            local: Arc::clone(&local),
+            settings: Arc::clone(&settings),
+            work: Arc::clone(&work),
+            jobs: Arc::clone(&jobs),
+            splits: Arc::clone(&splits),
+            tier: Arc::clone(&tier),
+            recovery: Arc::clone(&recovery),
+            commands: Arc::clone(&inputs.reconciler.commands),
+            peers: Arc::clone(&inputs.reconciler.peers),
+            survey: Arc::clone(&inputs.reconciler.survey),
+            leases: Arc::clone(&inputs.reconciler.leases),
+            reconciler: inputs.reconciler.clone(),
+            manager: Arc::clone(&inputs.manager),
+            repairs: Arc::clone(&inputs.repairs),
+            node: NodeId(inputs.manager.context().node),
+            configured_nodes: inputs.configured_nodes,
+            status_queries: tokio::sync::Mutex::default(),
         });
-        let joined = task.await;
-        let failed =
-            |error: String| AdminError::Unavailable(format!("the state of group {group} cannot be read: {error}"));
-        let state = match joined {
-            Ok(Ok(state)) => state,
-            Ok(Err(error)) => {
-                self.check_intact(group)?;
-                return Err(failed(error.to_string()));
-            }
-            Err(error) => return Err(failed(error.to_string())),
-        };
-        Ok(ReplicaHash {
-            group,
-            node: self.node.0,
-            replica,
-            applied: state.applied,
-            hash: format!("{:032x}", state.hash),
-        })
-    }
-
-    /// Fails if this node's replica of `group` is known to be damaged.
-    fn check_intact(&self, group: u64) -> Result<(), AdminError> {
-        match self.manager.group(group).and_then(|group| group.host.health_issue()) {
-            Some((_, HealthIssue::Damaged(damage))) => Err(AdminError::Impossible(format!(
-                "the replica of group {group} on node {} is damaged: {damage}. `weir cluster status` shows its repair",
-                self.node
-            ))),
-            _ => Ok(()),
+        let leaders = Leaders::new(inputs, &control, &overview);
+        Self {
+            control,
+            local,
+            samples,
+            settings,
+            subscriptions,
+            policies,
+            work,
+            jobs,
+            splits,
+            tier,
+            recovery,
+            backups,
+            overview,
+            leaders,
         }
-    }
-
-    fn cluster_id(&self) -> String {
-        let cluster = self.state().cluster().map(|cluster| cluster.id.to_string());
-        cluster.unwrap_or_default()
     }
 }

@@ -5,7 +5,8 @@ use weir_meta::placement::Space;
 use weir_meta::plan::{groups_without_room, necessary_moves, optional_moves};
 use weir_meta::{Command, GroupId, MetaState};
 
-use super::{Admin, AdminError};
+use super::AdminError;
+use super::control::Control;
 use crate::control::{ReplicaHealth as _, in_use};
 use crate::text::list;
 
@@ -19,7 +20,7 @@ pub(super) struct QueuedCopy {
     pub(super) store_bytes: u64,
 }
 
-impl Admin {
+impl Control {
     /// The moves that the planners would start next, by the last survey.
     pub(super) fn queued_copies(&self) -> Vec<QueuedCopy> {
         let state = self.repairs.without_dead_nodes(&self.state());
@@ -61,7 +62,7 @@ impl Admin {
         ) {
             return Ok(());
         }
-        self.upgrader.survey.round(in_use(&self.state())).await;
+        self.survey.round(in_use(&self.state())).await;
         let before = self.groups_without_room();
         let mut state = MetaState::clone(&self.repairs.without_dead_nodes(&self.state()));
         if state.apply(command).is_err() {

@@ -1,13 +1,17 @@
 //! Recoveries, for operators.
 
+use std::sync::Arc;
+
 use serde_json::json;
 use weir_admin_api::recovery::{DroppedGroup, GroupPlan, Recovery, RecoveryPlan, RecoveryRequest, SurvivingReplica};
-use weir_meta::{MetaState, plan, recoveries};
+use weir_meta::{MetaState, NodeId, plan, recoveries};
 use weir_proto::meta::recovered_group::Step;
 use weir_protocol::reason::FaultReason;
 
-use super::{Admin, AdminError};
-use crate::recovery::{RecoveryError, RecoveryReport};
+use super::{AdminError, AdminInputs, Control};
+use crate::control::Survey;
+use crate::recovery::{Recoverer, RecoveryError, RecoveryReport};
+use crate::replicas::ReplicaManager;
 use crate::text;
 
 /// How long dropped groups are a warning. The status lists them for good.
@@ -66,9 +70,28 @@ pub(super) fn describe_group(planned: &plan::GroupPlan) -> GroupPlan {
     }
 }
 
-impl Admin {
+/// Continuing with the surviving nodes.
+pub struct Recoveries {
+    control: Arc<Control>,
+    survey: Arc<Survey>,
+    manager: Arc<ReplicaManager>,
+    pub(crate) recoverer: Arc<Recoverer>,
+    node: NodeId,
+}
+
+impl Recoveries {
+    pub(super) fn new(inputs: &AdminInputs, control: &Arc<Control>) -> Arc<Self> {
+        Arc::new(Self {
+            control: Arc::clone(control),
+            survey: Arc::clone(&inputs.reconciler.survey),
+            manager: Arc::clone(&inputs.manager),
+            recoverer: Arc::clone(&inputs.recoverer),
+            node: NodeId(inputs.manager.context().node),
+        })
+    }
+
     /// Continues the cluster with the nodes that respond, or only plans that. Needs no majority. When it returns, the groups have
-    /// yet to take their steps: see [`Self::recovery_status`].
+    /// yet to take their steps: see [`Self::last`].
     ///
     /// # Errors
     /// [`AdminError`]. Repeating the call is safe.
@@ -81,8 +104,8 @@ impl Admin {
 
     /// The last recovery by this node's state, if there was one. Sends no requests.
     #[must_use]
-    pub fn recovery_status(&self) -> Option<Recovery> {
-        last_recovery(&self.state())
+    pub fn last(&self) -> Option<Recovery> {
+        last_recovery(&self.control.state())
     }
 
     /// Why this node serves no client, if it does not: it takes no part in the cluster, a recovery has not finished, or it lacks
@@ -95,7 +118,7 @@ impl Admin {
     pub(super) fn recovery_warnings(&self, state: &MetaState) -> Vec<String> {
         let mut warnings = self.manager.context().standing.neighbour_warnings();
         let own = (self.node.0, self.manager.kept.paths());
-        let others = self.upgrader.survey.latest().into_iter();
+        let others = self.survey.latest().into_iter();
         for (node, paths) in others
             .map(|(node, surveyed)| (node, surveyed.kept_replicas))
             .chain([own])

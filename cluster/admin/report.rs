@@ -2,13 +2,17 @@
 //! of the cluster.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use weir_admin_api::repair::ReplicaProblem;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::Replica;
 use weir_journal::Stats;
 use weir_meta::MetaState;
+use weir_proto::control::{self as pb, replica_problem::Kind};
 use weir_storage::DiskUsage;
 
+use super::local::LocalNode;
 use crate::control::leading_node;
 use crate::replicas::ReplicaManager;
 use crate::subscription::Service;
@@ -115,4 +119,95 @@ impl Report {
             refuses_writes: local.iter().any(|(group, _)| !group.host.has_space()),
         }
     }
+}
+
+/// How a node's work progresses, for its metrics.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProgressReport {
+    /// How long the journal has waited for the sync in progress.
+    pub unfinished_sync: Duration,
+    /// How late timers have fired in the last seconds, on average.
+    pub scheduling_delay: Duration,
+    /// The round trip of the last ping, for each node that responds.
+    pub round_trips: BTreeMap<u64, Duration>,
+}
+
+/// A node's own repairs, for its metrics.
+#[derive(Debug)]
+pub struct RepairReport {
+    /// Its replicas that are not healthy.
+    pub problems: Vec<ReplicaProblem>,
+    /// Replicas that it has repaired since it started.
+    pub repaired: u64,
+    /// The bytes that its scrubs have read since it started.
+    pub scrubbed_bytes: u64,
+    /// How often it has rejoined as a new node since it started, because its files were damaged.
+    pub rejoins: u64,
+    /// The bytes that its erasures have copied and uploaded since it started.
+    pub erasure_bytes: u64,
+    /// Whether it has failed to erase something within `erase_within`.
+    pub is_erasure_overdue: bool,
+    /// The groups of the cluster that need a replica for which no node has room.
+    pub groups_without_room: u64,
+}
+
+impl LocalNode {
+    /// This node's own view, for its metrics. Sends no requests.
+    #[must_use]
+    pub fn report(&self) -> Report {
+        Report::new(
+            &self.control.state(),
+            self.commands.replica(),
+            &self.manager,
+            &self.service,
+        )
+    }
+
+    /// This node's progress. Sends no requests.
+    #[must_use]
+    pub fn progress(&self) -> ProgressReport {
+        let health = &self.manager.context().health;
+        ProgressReport {
+            unfinished_sync: health.with_meters(|meters| meters.unfinished_sync),
+            scheduling_delay: health.typical_delays().scheduling,
+            round_trips: health.round_trips(),
+        }
+    }
+
+    /// This node's repairs. Sends no requests.
+    #[must_use]
+    pub fn repair_report(&self) -> RepairReport {
+        RepairReport {
+            problems: problems_of(self.node.0, self.repairs.problems()),
+            repaired: self.repairs.repaired_replicas(),
+            scrubbed_bytes: self.repairs.scrubbed_bytes(),
+            rejoins: self.repairs.has_rejoined().into(),
+            erasure_bytes: self.eraser.rewritten_bytes(),
+            is_erasure_overdue: !self.eraser.report().overdue.is_empty(),
+            groups_without_room: self.control.groups_without_room().len() as u64,
+        }
+    }
+}
+
+pub(super) fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<ReplicaProblem> {
+    let convert = |problem: pb::ReplicaProblem| ReplicaProblem {
+        node,
+        group: problem.group,
+        kind: match problem.kind() {
+            Kind::Damaged => "damaged",
+            Kind::DiskFull => "disk-full",
+            Kind::Lagging => "lagging",
+            Kind::Stopped => "stopped",
+            Kind::Diverged => "diverged",
+            Kind::RolledBack => "rolled-back",
+            Kind::Superseded => "superseded",
+            Kind::Interrupted => "interrupted",
+        }
+        .to_owned(),
+        file: problem.file,
+        stream: problem.stream,
+        cause: problem.cause,
+        repair_error: problem.repair_error,
+    };
+    problems.into_iter().map(convert).collect()
 }

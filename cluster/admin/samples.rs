@@ -1,18 +1,33 @@
 //! Load samples and warnings. The server records them on each node, and can read all of them on any node.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Admin;
+use super::{AdminInputs, Control};
 use crate::control::in_use;
 use crate::recent::{Entry, Query};
+use crate::replicas::ReplicaManager;
 
 const TOPIC: &str = "samples";
 const REFUSALS_TOPIC: &str = "refusals";
 const WARNINGS_TOPIC: &str = "warnings";
 
-impl Admin {
+/// What the server measures on each node: the last hour of its load, its warnings, and the clients that it refuses.
+pub struct Samples {
+    control: Arc<Control>,
+    manager: Arc<ReplicaManager>,
+}
+
+impl Samples {
+    pub(super) fn new(inputs: &AdminInputs, control: &Arc<Control>) -> Arc<Self> {
+        Arc::new(Self {
+            control: Arc::clone(control),
+            manager: Arc::clone(&inputs.manager),
+        })
+    }
+
     /// The time of day that the nodes agree on, in milliseconds.
     #[must_use]
     pub fn time_of_day_ms(&self) -> u64 {
@@ -28,8 +43,8 @@ impl Admin {
     }
 
     /// The samples after a time, by node. A node that does not respond has `None`.
-    pub async fn samples(&self, after: u64) -> BTreeMap<u64, Option<Vec<(u64, Bytes)>>> {
-        let nodes = Vec::from_iter(in_use(&self.state()).map(|(node, _)| node));
+    pub async fn gather(&self, after: u64) -> BTreeMap<u64, Option<Vec<(u64, Bytes)>>> {
+        let nodes = Vec::from_iter(in_use(&self.control.state()).map(|(node, _)| node));
         let topic = TOPIC.to_owned();
         let mut responses = self
             .manager
@@ -63,7 +78,7 @@ impl Admin {
 
     /// The reports that responding nodes have published last, by node.
     pub async fn published_refusals(&self) -> Vec<(u64, Bytes)> {
-        let nodes = Vec::from_iter(in_use(&self.state()).map(|(node, _)| node));
+        let nodes = Vec::from_iter(in_use(&self.control.state()).map(|(node, _)| node));
         let topic = REFUSALS_TOPIC.to_owned();
         let by_node = self.manager.context().gather(nodes, &Query { topic, after: 0 }).await;
         let last = |(node, mut entries): (u64, Vec<Entry>)| Some((node, entries.pop()?.value));
@@ -72,7 +87,7 @@ impl Admin {
 
     /// The warnings that all responding nodes have published last, each with the name of its node.
     pub async fn published_warnings(&self) -> Vec<String> {
-        let nodes = Vec::from_iter(in_use(&self.state()).map(|(node, _)| node));
+        let nodes = Vec::from_iter(in_use(&self.control.state()).map(|(node, _)| node));
         let query = Query {
             topic: WARNINGS_TOPIC.to_owned(),
             after: 0,

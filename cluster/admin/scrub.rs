@@ -5,9 +5,8 @@ use weir_consensus::peer::Method;
 use weir_meta::NodeId;
 use weir_proto::control as pb;
 
-use super::Admin;
-use super::health::problems_of;
-use super::job::{JobReply, JobState, NodeJob};
+use super::jobs::{JobReply, JobState, Jobs, NodeJob};
+use super::report::problems_of;
 use crate::control::in_use;
 
 impl JobReply for pb::ScrubReply {
@@ -40,19 +39,19 @@ fn describe_node(NodeJob { node, state, reply }: NodeJob<pb::ScrubReply>) -> Nod
     }
 }
 
-impl Admin {
+impl Jobs {
     /// Starts a scrub on each node that has replicas. Where a requested one is running, another follows it.
     pub async fn start_scrub(&self) -> Vec<NodeScrub> {
         self.poll_scrub(pb::ScrubRequest { start: true }).await
     }
 
-    /// The progress of [`Admin::start_scrub`].
+    /// The progress of [`Jobs::start_scrub`].
     pub async fn scrub_progress(&self) -> Vec<NodeScrub> {
         self.poll_scrub(pb::ScrubRequest { start: false }).await
     }
 
     async fn poll_scrub(&self, request: pb::ScrubRequest) -> Vec<NodeScrub> {
-        let state = self.state();
+        let state = self.control.state();
         let has_replicas = |node: &u64| state.groups().values().any(|group| group.touches(NodeId(*node)));
         let nodes = in_use(&state).map(|(node, _)| node).filter(has_replicas).collect();
         let jobs = self.poll_job(nodes, request).await;

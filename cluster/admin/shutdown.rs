@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::Admin;
+use super::local::LocalNode;
 use crate::control::{choose_successor, in_use};
 use crate::health::Fitness;
 use crate::limits::SHUTDOWN_WRITE_TIMEOUT;
 
-impl Admin {
+impl LocalNode {
     /// Refuses leadership from now on, and bounds how long writes wait for another leader.
     pub(crate) fn begin_shutdown(&self) {
         self.manager.context().health.stop();
@@ -20,7 +20,7 @@ impl Admin {
 
     /// Tells the other nodes that this one leaves on purpose, so that rolling restarts do not count as flapping.
     pub(crate) async fn announce_shutdown(&self) {
-        self.upgrader.survey.round(in_use(&self.state())).await;
+        self.survey.round(in_use(&self.control.state())).await;
     }
 
     /// Transfers the leadership of this node's groups to other nodes. Returns when it leads none, or no other node can lead.
@@ -35,7 +35,7 @@ impl Admin {
             if led.is_empty() {
                 return;
             }
-            let responses = self.upgrader.survey.round(in_use(&self.state())).await;
+            let responses = self.survey.round(in_use(&self.control.state())).await;
             let fitness_of = |node: u64| {
                 let fitness = responses.get(&node)?.fitness;
                 (fitness < Fitness::Unable).then_some(fitness)

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use weir_storage::features::retention::Totals;
 
-use super::Admin;
+use super::policies::Policies;
 use crate::group::Group;
 use crate::streams::ClusterStreams;
 
@@ -70,11 +70,11 @@ impl GroupSizes {
     }
 }
 
-impl Admin {
-    /// The streams and bytes of each group, as [`Admin::usage`] adds them up. Cheap enough to poll: the figures of a million
+impl Policies {
+    /// The streams and bytes of each group, as [`Policies::usage`] adds them up. Cheap enough to poll: the figures of a million
     /// streams may be some minutes old. A group that is unavailable keeps its last figures, or has none yet.
     pub async fn group_sizes(&self) -> BTreeMap<u64, Totals> {
-        let router = self.subscriptions.router();
+        let router = &self.streams.router;
         Arc::clone(&self.sizes).refresh(router.groups()).await;
         self.sizes.totals.lock().clone()
     }

@@ -10,11 +10,12 @@ use weir_admin_api::backup::{SurvivorGroup, SurvivorsPlan};
 use weir_admin_api::recovery::RecoveryRequest;
 use weir_consensus::blocking::blocking;
 
+use super::AdminError;
+use super::backups::Backups;
 use super::recovery::describe_group;
-use super::{Admin, AdminError};
 use crate::backup::{self, FitError, Fitter, SurvivorSource};
 
-impl Admin {
+impl Backups {
     /// Chooses the replica that each group is backed up from, as a recovery would. Where replicas conflict, that of the node
     /// `prefer` counts.
     ///
@@ -28,14 +29,14 @@ impl Admin {
             as_copy: true,
             ..RecoveryRequest::default()
         };
-        let plan = self.recover(request).await?.plan;
+        let plan = self.recovery.recover(request).await?.plan;
         let groups = backup::sources(&plan).map(|(group, node, source)| SurvivorGroup {
             plan: describe_group(group),
             node,
             source: json!(source),
         });
         Ok(SurvivorsPlan {
-            cluster: self.cluster_id(),
+            cluster: self.control.cluster_id(),
             groups: groups.collect(),
             dropped_groups: plan.dropped_groups(),
             tokens: backup::tokens_of(&plan.state),
@@ -65,8 +66,8 @@ impl Admin {
             }
         })?;
         let export = future::ok(fitted.export).boxed();
-        let tier = Arc::clone(&self.tier);
-        let file = backup::stream(&self.cluster_id(), group, fitted.origin, export, tier);
+        let tier = Arc::clone(&self.cold_tier);
+        let file = backup::stream(&self.control.cluster_id(), group, fitted.origin, export, tier);
         Ok((file, fitted.applied))
     }
 }

@@ -6,12 +6,16 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use weir_admin_api::tier::Tier;
 use weir_budget::Client;
+use weir_meta::NodeId;
 use weir_proto::control::{self as pb, tier_report::Disk};
 use weir_protocol::Consistency;
 use weir_storage::features::tier::Command;
 
-use super::{Admin, AdminError};
+use super::{AdminError, AdminInputs, LocalNode};
+use crate::control::{Commands, Survey};
 use crate::group::Group;
+use crate::replicas::ReplicaManager;
+use crate::streams::ClusterStreams;
 use crate::text;
 use crate::tier::{CONTESTED, LOSS_ADVICE, Location, lost_from_pb};
 
@@ -97,17 +101,40 @@ fn content_warnings(tier: &Tier) -> Vec<String> {
     warnings
 }
 
-impl Admin {
+/// The cold tier's status, its recall, and the repair of its bucket.
+pub struct Tiering {
+    pub(super) local: Arc<LocalNode>,
+    pub(super) commands: Arc<Commands>,
+    survey: Arc<Survey>,
+    pub(super) manager: Arc<ReplicaManager>,
+    streams: Arc<ClusterStreams>,
+    pub(crate) cold_tier: Arc<crate::tier::Tier>,
+    pub(super) node: NodeId,
+}
+
+impl Tiering {
+    pub(super) fn new(inputs: &AdminInputs, local: &Arc<LocalNode>) -> Arc<Self> {
+        Arc::new(Self {
+            local: Arc::clone(local),
+            commands: Arc::clone(&inputs.reconciler.commands),
+            survey: Arc::clone(&inputs.reconciler.survey),
+            manager: Arc::clone(&inputs.manager),
+            streams: Arc::clone(&inputs.subscriptions.streams),
+            cold_tier: Arc::clone(&inputs.repairs.tier),
+            node: NodeId(inputs.manager.context().node),
+        })
+    }
+
     fn own_tier_report(&self) -> BTreeMap<u64, pb::TierReport> {
-        let report = self.tier.report();
+        let report = self.cold_tier.report();
         report.map(|report| (self.node.0, report)).into_iter().collect()
     }
 
-    /// The whole cluster's tier, by the latest responses of the other nodes, which [`Admin::status`] refreshes. `None` if no
+    /// The whole cluster's tier, by the latest responses of the other nodes, which [`super::Overview::status`] refreshes. `None` if no
     /// node has a bucket or needs one.
     #[must_use]
-    pub fn tier(&self) -> Option<Tier> {
-        let (reports, nodes) = self.tier.reports();
+    pub fn status(&self) -> Option<Tier> {
+        let (reports, nodes) = self.cold_tier.reports();
         let mut status = sum_up(&reports, |_| true)?;
         if let Some(url) = Location::of(&reports, nodes).url() {
             status.url.clone_from(url);
@@ -129,13 +156,13 @@ impl Admin {
     }
 
     pub(super) fn tier_warnings(&self) -> Vec<String> {
-        let (reports, count) = self.tier.reports();
+        let (reports, count) = self.cold_tier.reports();
         let Some(status) = sum_up(&reports, |_| true) else {
             return Vec::new();
         };
         let location = Location::of(&reports, count);
         let mut warnings = content_warnings(&status);
-        let mut others = self.upgrader.survey.latest();
+        let mut others = self.survey.latest();
         // A node that is still opening reports nothing.
         others.retain(|_, surveyed| !surveyed.is_starting || surveyed.settings.is_some() || surveyed.tier.is_some());
         let mut nodes: Vec<u64> = others.into_keys().chain([self.node.0]).collect();
@@ -177,7 +204,7 @@ impl Admin {
     /// # Errors
     /// [`AdminError`]. Some groups may have switched; repeating the call is safe.
     pub async fn set_recalls(&self, recalls: bool) -> Result<(), AdminError> {
-        let (reports, _) = self.tier.reports();
+        let (reports, _) = self.cold_tier.reports();
         if reports.values().all(|report| report.url.is_empty()) {
             return Err(AdminError::Impossible("no node has a tier_url".to_owned()));
         }
@@ -189,7 +216,7 @@ impl Admin {
             group.writer.propose(Client::node(), command).await
         };
         let switch_all = |groups: Vec<Arc<Group>>| try_join_all(groups.into_iter().map(switch));
-        let router = self.subscriptions.router();
+        let router = &self.streams.router;
         router
             .on_all(Client::node(), Consistency::Linearizable, switch_all)
             .await?;

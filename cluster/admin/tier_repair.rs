@@ -11,11 +11,12 @@ use weir_proto::meta::Claim;
 use weir_protocol::{StreamFault, StreamName};
 use weir_storage::features::tier::{self, ObjectId, Update};
 
-use super::{Admin, AdminError};
+use super::AdminError;
+use super::tier::Tiering;
 use crate::group::Group;
 use crate::tier::{GroupTier, TierError, losses, lost_from_pb, lost_to_pb, scan_lost};
 
-/// How many blocks a page of [`Admin::lost_blocks`] has.
+/// How many blocks a page of [`Tiering::lost_blocks`] has.
 const PAGE_BLOCKS: usize = 10_000;
 
 pub(super) fn failed(group: u64, error: impl Into<TierError>) -> AdminError {
@@ -39,10 +40,10 @@ async fn detached<T: Send + 'static>(
     result.map_err(|error| failed(group, error))
 }
 
-impl Admin {
+impl Tiering {
     fn group_tier(&self, group: u64) -> Result<GroupTier, AdminError> {
         let missing = || AdminError::Impossible(format!("node {} has no tier_url", self.node));
-        self.tier.of(self.hosted_group(group)?).ok_or_else(missing)
+        self.cold_tier.of(self.local.hosted_group(group)?).ok_or_else(missing)
     }
 
     /// Compares a group's folder in the bucket with its index, and records which objects are lost or have reappeared. Does
@@ -52,7 +53,7 @@ impl Admin {
     /// On a node without a replica or the bucket, and if either fails.
     pub async fn check_tier(&self, group: u64) -> Result<TierCheck, AdminError> {
         let objects = self.group_tier(group)?;
-        let local = self.hosted_group(group)?;
+        let local = self.local.hosted_group(group)?;
         detached(group, async move {
             objects.check().await?;
             let lost = losses(&local).await?;
@@ -68,7 +69,7 @@ impl Admin {
     /// Deletes the objects that a group or a split has stored but never published.
     ///
     /// # Errors
-    /// As [`Admin::check_tier`], during a split, and while they may have the last copy of something.
+    /// As [`Tiering::check_tier`], during a split, and while they may have the last copy of something.
     pub async fn sweep_tier(&self, group: u64) -> Result<(), AdminError> {
         let objects = self.group_tier(group)?;
         detached(group, async move { objects.sweep_all().await.map(drop) }).await
@@ -79,7 +80,7 @@ impl Admin {
     /// # Errors
     /// On a node without a current replica.
     pub async fn lost_streams(&self, group: u64, after: Option<StreamName>) -> Result<LostPage, AdminError> {
-        let local = self.hosted_group(group)?;
+        let local = self.local.hosted_group(group)?;
         let page = local
             .reader
             .read_after_barrier(move |store| scan_lost(store, after.as_ref()));
@@ -94,9 +95,9 @@ impl Admin {
     /// A page of a group's lost blocks, after the one with this stream id and end. The last page is empty.
     ///
     /// # Errors
-    /// As [`Admin::lost_streams`].
+    /// As [`Tiering::lost_streams`].
     pub async fn lost_blocks(&self, group: u64, after: (u64, u64)) -> Result<Vec<LostBlock>, AdminError> {
-        let local = self.hosted_group(group)?;
+        let local = self.local.hosted_group(group)?;
         let page = local
             .reader
             .read_after_barrier(move |store| tier::origins(store, &tier::lost_extents(store, after, PAGE_BLOCKS)?));
@@ -114,7 +115,7 @@ impl Admin {
     /// size. `None` if `blocks` has another format.
     ///
     /// # Errors
-    /// As [`Admin::check_tier`].
+    /// As [`Tiering::check_tier`].
     pub async fn restore_blocks(&self, group: u64, blocks: Bytes) -> Result<Option<u64>, AdminError> {
         let objects = self.group_tier(group)?;
         let Some(extents) = tier::read_index(ObjectId::default(), &blocks) else {
@@ -130,7 +131,7 @@ impl Admin {
     /// objects from before a recovery are deleted like any others.
     ///
     /// # Errors
-    /// As [`Admin::check_tier`].
+    /// As [`Tiering::check_tier`].
     pub async fn prune_tier(&self, group: u64) -> Result<u64, AdminError> {
         let objects = self.group_tier(group)?;
         detached(group, async move { objects.prune().await }).await
@@ -141,7 +142,7 @@ impl Admin {
     /// # Errors
     /// If no such URL exists. Some groups may have switched; repeating the call is safe.
     pub async fn relocate_tier(&self) -> Result<String, AdminError> {
-        let url = self.tier.majority_url().await;
+        let url = self.cold_tier.majority_url().await;
         let refusal = "a majority of the nodes must respond at their recorded addresses, and have the same tier_url";
         let url = url.ok_or_else(|| AdminError::Impossible(refusal.to_owned()))?;
         let update = Update {
@@ -170,7 +171,7 @@ impl Admin {
     /// # Errors
     /// If the meta group has no leader.
     pub async fn claim_tier(&self) -> Result<(), AdminError> {
-        if self.tier().is_some_and(|tier| tier.is_contested) {
+        if self.status().is_some_and(|tier| tier.is_contested) {
             self.commands.run(Command::ClaimBucket(Claim::Marked)).await?;
         }
         Ok(())

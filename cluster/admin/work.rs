@@ -1,13 +1,17 @@
 //! The long work of all nodes, added up by kind, and the warnings about work that does not get to its end.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytesize::ByteSize;
 use weir_admin_api::work::{WorkEntry, WorkSummary};
+use weir_meta::NodeId;
 use weir_proto::control as pb;
 
-use super::Admin;
 use super::placement::QueuedCopy;
+use super::{AdminInputs, Control};
+use crate::control::Survey;
+use crate::replicas::ReplicaManager;
 use crate::work::{Wait, WorkKind, seconds_left};
 
 /// Work that has started over this often gets a warning. The alert `WeirCopyStartsOver` has the same limit.
@@ -124,20 +128,37 @@ fn add_queued(batches: &mut Vec<(u64, pb::WorkBatch)>, copy: &QueuedCopy) {
     batches.push((copy.node, batch));
 }
 
-impl Admin {
+/// The progress of the nodes' long work.
+pub struct LongWork {
+    control: Arc<Control>,
+    survey: Arc<Survey>,
+    manager: Arc<ReplicaManager>,
+    node: NodeId,
+}
+
+impl LongWork {
+    pub(super) fn new(inputs: &AdminInputs, control: &Arc<Control>) -> Arc<Self> {
+        Arc::new(Self {
+            control: Arc::clone(control),
+            survey: Arc::clone(&inputs.reconciler.survey),
+            manager: Arc::clone(&inputs.manager),
+            node: NodeId(inputs.manager.context().node),
+        })
+    }
+
     /// This node's long work, for its metrics. Sends no requests.
     #[must_use]
-    pub fn own_work(&self) -> Vec<WorkSummary> {
+    pub fn of_this_node(&self) -> Vec<WorkSummary> {
         summarize(self.own_batches())
     }
 
     /// The long work of all nodes, by their latest responses.
-    pub(super) fn work(&self) -> Vec<WorkSummary> {
+    pub(super) fn of_all_nodes(&self) -> Vec<WorkSummary> {
         let mut batches = self.own_batches();
-        for (node, response) in self.upgrader.survey.latest() {
+        for (node, response) in self.survey.latest() {
             batches.extend(response.work.into_iter().map(|batch| (node, batch)));
         }
-        for copy in self.queued_copies() {
+        for copy in self.control.queued_copies() {
             add_queued(&mut batches, &copy);
         }
         summarize(batches)

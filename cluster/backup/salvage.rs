@@ -132,7 +132,7 @@ impl BlockSearch {
         Ok(Some((search, history)))
     }
 
-    /// Continues reading, and returns the next blocks as the argument of [`crate::Admin::restore_blocks`]; `None` after the last.
+    /// Continues reading, and returns the next blocks as the argument of the admin interface's `restore_blocks`; `None` after the last.
     ///
     /// # Errors
     /// If the file cannot be read, or is damaged.

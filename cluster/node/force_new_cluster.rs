@@ -103,7 +103,7 @@ impl ForceMarker {
 /// Returns whether the recovery has finished. If not, a replica that it has relied on has gone offline.
 async fn force_once(node: &Node) -> Result<bool, OpenError> {
     let failed = |cause: String| OpenError::Replica(format!("forcing a new cluster failed: {cause}"));
-    let forced = node.admin.recoverer.force().await;
+    let forced = node.admin.recovery.recoverer.force().await;
     let planned = forced.map_err(|error| failed(error.to_string()))?.plan.state;
     let is_planned = |group: u64, replica: u64| {
         let continued = planned

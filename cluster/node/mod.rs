@@ -115,8 +115,8 @@ impl Node {
 
     /// Replaces the default [`RepairOptions`].
     pub fn configure_repairs(&self, options: RepairOptions) {
-        self.admin.repairs.configure(options);
-        *self.admin.tier.scrub_interval.lock() = options.scrub_interval;
+        self.admin.local.repairs.configure(options);
+        *self.admin.tier.cold_tier.scrub_interval.lock() = options.scrub_interval;
     }
 
     #[cfg(test)]
@@ -144,7 +144,7 @@ impl Node {
             Arc::clone(&self.meta_machine),
             Arc::clone(&self.manager),
             Arc::clone(&self.time),
-            Arc::clone(&self.admin.tier),
+            Arc::clone(&self.admin.tier.cold_tier),
             Arc::clone(&self.subscriptions),
         )
     }
@@ -170,12 +170,12 @@ impl Node {
     /// Shuts down gracefully: transfers leadership, refuses new writes, responds to the queued ones, and makes everything
     /// durable.
     pub async fn close(&self) -> Result<(), CloseError> {
-        self.admin.begin_shutdown();
-        let transfer_leadership = || tokio::time::timeout(TRANSFER_TIMEOUT, self.admin.transfer_all_leadership());
+        self.admin.local.begin_shutdown();
+        let transfer_leadership = || tokio::time::timeout(TRANSFER_TIMEOUT, self.admin.local.transfer_all_leadership());
         // Flush the renewals while other nodes are still up: if all nodes shut down together, soon no group accepts writes.
         let groups = self.manager.groups();
         let flushed = futures_util::future::join_all(groups.iter().map(|group| group.reader.propose_renewals()));
-        let _ = tokio::join!(flushed, self.admin.announce_shutdown(), transfer_leadership());
+        let _ = tokio::join!(flushed, self.admin.local.announce_shutdown(), transfer_leadership());
         self.manager.end().await;
         let groups = self.manager.groups();
         futures_util::future::join_all(groups.iter().map(|group| group.close())).await;

@@ -11,7 +11,7 @@ use weir_journal::{Journal, ReplicaKey};
 use weir_meta::{ClusterId, MetaState, NewNode, NodeId};
 
 use super::announce::Announcer;
-use crate::admin::{Admin, AdminParts};
+use crate::admin::{Admin, AdminInputs};
 use crate::background::{Duty, Supervisor};
 use crate::control::{
     self, AuthRecorder, Commands, MetaGroupState, Reconciler, ReplicaHealth, Sampler, Survey, Upgrader, reconcile,
@@ -167,7 +167,7 @@ impl Tasks {
             tier: Arc::clone(&self.repairs.tier),
         };
         supervisor.spawn("recovery", settler, Settler::run);
-        let admin = Admin::new(AdminParts {
+        let admin = Admin::new(&AdminInputs {
             reconciler,
             splitter: self.splitter,
             manager: self.manager,
@@ -237,7 +237,7 @@ impl Follower {
 
 /// Has the node judged more often than usual while it starts, so that the others learn soon that it is ready.
 pub(super) async fn watch_start(admin: Admin) {
-    while !admin.is_ready() {
+    while !admin.local.is_ready() {
         tokio::time::sleep(WATCH_PAUSE).await;
     }
 }

@@ -70,7 +70,13 @@ async fn forced_cluster_of_one_survivor_grows_again() {
         append(&alone, &stream, ", and more").await;
         assert_eq!(read_all(&alone, &stream, Default::default()).await, "kept, and more");
     }
-    let states: Vec<_> = alone.admin().nodes().into_iter().map(|node| node.state).collect();
+    let states: Vec<_> = alone
+        .admin()
+        .overview
+        .nodes()
+        .into_iter()
+        .map(|node| node.state)
+        .collect();
     assert_eq!(
         states.iter().filter(|state| *state == "removed").count(),
         2,
@@ -101,7 +107,7 @@ async fn forced_cluster_of_one_survivor_grows_again() {
         nodes.push(place.open(move |options| options.join = join).await.unwrap());
     }
     eventually_async("every group has three replicas", || async {
-        let groups = nodes[0].admin().groups().await;
+        let groups = nodes[0].admin().overview.groups().await;
         groups
             .iter()
             .all(|group| group.change.is_none() && group.replicas.len() == 3)
@@ -175,7 +181,10 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
         })
     });
     let mut nodes = Vec::from_iter(join_all(opened).await.into_iter().map(Result::unwrap));
-    eventually_async("it has settled", || async { nodes[0].admin().status().await.settled }).await;
+    eventually_async("it has settled", || async {
+        nodes[0].admin().overview.status().await.settled
+    })
+    .await;
     nodes[0]
         .streams()
         .create(Client::node(), &name("s"), create_text(), WriteOptions::default())
@@ -191,7 +200,7 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
     let _ = std::fs::remove_file(places[2].dir.path().join("seen"));
     append(&nodes[0], "s", "late").await;
     second.close().await.unwrap();
-    let first = NodeId(nodes[0].admin().status().await.answered_by);
+    let first = NodeId(nodes[0].admin().overview.status().await.answered_by);
     crash(nodes).await;
     drop(second);
 
@@ -202,16 +211,21 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
     let third = places[2].open(|_| {}).await.unwrap();
     until_led(&third).await;
     let _spare = spare.open(move |options| options.join = join).await.unwrap();
-    third.admin().execute(Command::SetDraining(first)).await.unwrap();
+    third
+        .admin()
+        .control
+        .execute(Command::SetDraining(first))
+        .await
+        .unwrap();
     eventually_async("the first node is replaced", || async {
-        let group = third.admin().groups().await.remove(0);
+        let group = third.admin().overview.groups().await.remove(0);
         group.change.is_none() && group.replicas.iter().all(|replica| replica.node != first.0)
     })
     .await;
 
     let _first = places[0].open(|_| {}).await.unwrap();
     eventually_async("the status names its files", || async {
-        let warnings = third.admin().status().await.warnings;
+        let warnings = third.admin().overview.status().await.warnings;
         warnings.concat().contains(&format!("node {first} keeps the files"))
     })
     .await;

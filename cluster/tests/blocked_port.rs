@@ -31,16 +31,19 @@ pub(crate) async fn three_with(wish: impl Fn(usize, &mut NodeOptions)) -> (Vec<P
     });
     let nodes: Vec<Node> = join_all(opened).await.into_iter().map(Result::unwrap).collect();
     let (blocked, other) = (nodes[0].admin(), nodes[1].admin());
-    eventually_async("the cluster has settled", || async { other.status().await.settled }).await;
+    eventually_async("the cluster has settled", || async {
+        other.overview.status().await.settled
+    })
+    .await;
     nodes[1]
         .streams()
         .create(Client::node(), &name("a"), create_text(), WriteOptions::default())
         .await
         .unwrap();
-    let id = blocked.status().await.answered_by;
+    let id = blocked.overview.status().await.answered_by;
     eventually_async("the first node leads", || async {
-        let _ = blocked.transfer(1, id).await;
-        other.groups().await[0].leader_node == Some(id)
+        let _ = blocked.leaders.transfer(1, id).await;
+        other.overview.groups().await[0].leader_node == Some(id)
     })
     .await;
     (places, nodes, id)
@@ -48,7 +51,7 @@ pub(crate) async fn three_with(wish: impl Fn(usize, &mut NodeOptions)) -> (Vec<P
 
 pub(crate) async fn until_handed_over(node: &Node, from: u64) {
     eventually_async("another node leads", || async {
-        node.admin().groups().await[0]
+        node.admin().overview.groups().await[0]
             .leader_node
             .is_some_and(|leader| leader != from)
     })
@@ -58,7 +61,7 @@ pub(crate) async fn until_handed_over(node: &Node, from: u64) {
 
 async fn until_leads_nothing(node: &Node) {
     eventually_async("the node reports no leadership", || async {
-        let replicas = node.admin().report().replicas;
+        let replicas = node.admin().local.report().replicas;
         replicas
             .iter()
             .all(|replica| !replica.leads && replica.worst_lag.is_none())
@@ -70,7 +73,7 @@ async fn until_leads_nothing(node: &Node) {
 async fn isolated_leader_reports_no_leadership() {
     let partition = Partition::default();
     let (places, nodes, _) = three(&partition).await;
-    assert!(nodes[0].admin().report().replicas[1].leads);
+    assert!(nodes[0].admin().local.report().replicas[1].leads);
     partition.isolate(&places[0].address);
     until_leads_nothing(&nodes[0]).await;
 }
@@ -80,14 +83,14 @@ async fn leader_with_blocked_port_transfers_leadership() {
     let partition = Partition::default();
     let (places, nodes, id) = three(&partition).await;
     partition.block_port(&places[0].address);
-    eventually_async("the node is not ready", || async { !nodes[0].admin().is_ready() }).await;
+    eventually_async("the node is not ready", || async { !nodes[0].admin().local.is_ready() }).await;
     until_handed_over(&nodes[1], id).await;
-    let reason = nodes[0].admin().why_not_ready().unwrap();
+    let reason = nodes[0].admin().local.why_not_ready().unwrap();
     assert!(reason.starts_with("the other nodes cannot connect"), "{reason}");
     until_leads_nothing(&nodes[0]).await;
 
     partition.heal();
-    eventually_async("the node is ready", || async { nodes[0].admin().is_ready() }).await;
+    eventually_async("the node is ready", || async { nodes[0].admin().local.is_ready() }).await;
     replicas_are_equal(&nodes).await;
 }
 
@@ -99,6 +102,7 @@ async fn blocked_leader_stays_until_others_have_majority() {
     let admin = nodes[0].admin();
     let term = || {
         admin
+            .local
             .report()
             .replicas
             .iter()
@@ -109,14 +113,23 @@ async fn blocked_leader_stays_until_others_have_majority() {
     let before = term();
     partition.block_port(&places[0].address);
     eventually_async("the node has noticed", || async {
-        let mut troubles = admin.status().await.nodes.into_iter().filter_map(|node| node.trouble);
+        let mut troubles = admin
+            .overview
+            .status()
+            .await
+            .nodes
+            .into_iter()
+            .filter_map(|node| node.trouble);
         troubles.any(|trouble| trouble.contains("cannot connect"))
     })
     .await;
     tokio::time::sleep(Duration::from_secs(4)).await;
     append(&nodes[0], "a", "kept").await;
     assert_eq!(term(), before);
-    eventually_async("the only node that serves is ready", || async { admin.is_ready() }).await;
+    eventually_async("the only node that serves is ready", || async {
+        admin.local.is_ready()
+    })
+    .await;
 
     let opened = places[2].open(|options| options.platform.network = partition.network_of(&options.peer_address));
     nodes.push(opened.await.unwrap());

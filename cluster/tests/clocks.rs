@@ -77,7 +77,7 @@ async fn lone_start_with_wrong_clock_empties_no_stream() {
     until_led(&nodes[1]).await;
     for group in 1..=3 {
         // It may lead already, or be told that it should not.
-        let _ = nodes[0].admin().transfer(group, 1).await;
+        let _ = nodes[0].admin().leaders.transfer(group, 1).await;
     }
     for stream in &streams {
         let created = nodes[1]
@@ -94,17 +94,17 @@ async fn lone_start_with_wrong_clock_empties_no_stream() {
         assert_eq!(read_all(&nodes[0], stream, Consistency::Linearizable).await, "precious");
     }
     eventually_async("the node notices its clock", || async {
-        nodes[0].admin().report().clock_ahead_ms > DAY_MS / 2
+        nodes[0].admin().local.report().clock_ahead_ms > DAY_MS / 2
     })
     .await;
-    assert!(nodes[1].admin().report().clock_ahead_ms < DAY_MS / 2);
+    assert!(nodes[1].admin().local.report().clock_ahead_ms < DAY_MS / 2);
     eventually_async("it leads nothing, the meta group included", || async {
-        let status = nodes[1].admin().status().await;
+        let status = nodes[1].admin().overview.status().await;
         status.settled && status.meta_leader != Some(1) && status.unfit_leaders.is_empty()
     })
     .await;
     for node in &nodes {
-        let status = node.admin().status().await;
+        let status = node.admin().overview.status().await;
         let is_ahead = |node: &nodes::Node| node.clock_ahead_ms.flatten() > Some(DAY_MS / 2);
         let ahead: Vec<u64> = status
             .nodes
@@ -157,10 +157,10 @@ async fn join_with_wrong_clock_keeps_cluster_time() {
         assert_eq!(read_all(node, "hour", Consistency::Linearizable).await, "precious");
     }
     eventually_async("the new node notices its clock", || async {
-        nodes[1].admin().report().clock_ahead_ms < -DAY_MS / 2
+        nodes[1].admin().local.report().clock_ahead_ms < -DAY_MS / 2
     })
     .await;
-    assert!(nodes[0].admin().report().clock_ahead_ms > -DAY_MS / 2);
+    assert!(nodes[0].admin().local.report().clock_ahead_ms > -DAY_MS / 2);
     replicas_are_equal(&nodes).await;
 }
 

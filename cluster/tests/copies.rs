@@ -212,7 +212,7 @@ impl Cluster {
 
 async fn until_settled(node: &Node) {
     eventually_async("the cluster is settled", || async {
-        node.admin().status().await.settled
+        node.admin().overview.status().await.settled
     })
     .await;
 }
@@ -220,6 +220,7 @@ async fn until_settled(node: &Node) {
 async fn until_disk_is_blamed(node: &Node) {
     eventually_async("the node says that its disk is full", || async {
         node.admin()
+            .local
             .why_not_ready()
             .is_some_and(|reason| reason.contains("behind because the disk is full"))
     })
@@ -228,13 +229,15 @@ async fn until_disk_is_blamed(node: &Node) {
 
 /// The index of the node's last entry, and the size of its store.
 fn extent(node: &Node) -> (u64, u64) {
-    let report = node.admin().report();
+    let report = node.admin().local.report();
     (report.replicas[1].last_log, report.stores.live_bytes)
 }
 
 /// The nodes that have a replica of the group.
 fn hosts(nodes: &[Node]) -> impl Iterator<Item = &Node> {
-    nodes.iter().filter(|node| node.admin().report().replicas.len() > 1)
+    nodes
+        .iter()
+        .filter(|node| node.admin().local.report().replicas.len() > 1)
 }
 
 /// Appends more than the usual log to the stream `new`, and waits until the replicas have made checkpoints of it.
@@ -268,7 +271,7 @@ async fn short_absence_costs_no_copy_even_under_a_new_leader() {
     let (mut cluster, mut nodes) = Cluster::start(3).await;
     let alarms = Alarms::of_this_test();
     let (last_present, _) = extent(&nodes[0]);
-    let leader = nodes[0].admin().groups().await[0].leader_node.unwrap() as usize - 1;
+    let leader = nodes[0].admin().overview.groups().await[0].leader_node.unwrap() as usize - 1;
     nodes.remove(leader).close().await.unwrap();
     append_beyond_usual_log(&nodes).await;
     nodes.push(cluster.reopen(leader).await);
@@ -288,12 +291,15 @@ async fn short_absence_costs_no_copy_even_under_a_new_leader() {
 async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
     let (cluster, mut nodes) = Cluster::start(4).await;
     let admin = nodes[0].admin();
-    let is_host = |node: &usize| admin.nodes()[*node].replicas > 0;
+    let is_host = |node: &usize| admin.overview.nodes()[*node].replicas > 0;
     let spare = (0..4).find(|node| !is_host(node)).unwrap();
     let dead = (1..4).rfind(is_host).unwrap();
     cluster.volumes[spare].set_room(MIB);
 
-    let refused = admin.execute(Command::SetDraining(NodeId(dead as u64 + 1))).await;
+    let refused = admin
+        .control
+        .execute(Command::SetDraining(NodeId(dead as u64 + 1)))
+        .await;
     let Err(AdminError::Impossible(refusal)) = refused else {
         panic!("{refused:?}");
     };
@@ -301,7 +307,7 @@ async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
         refusal.contains("would not fit") && refusal.contains("group 1"),
         "{refusal}"
     );
-    assert_eq!(admin.nodes()[dead].state, "active");
+    assert_eq!(admin.overview.nodes()[dead].state, "active");
 
     nodes.remove(dead).close().await.unwrap();
     let options = RepairOptions {
@@ -310,22 +316,22 @@ async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
     };
     nodes.iter().for_each(|node| node.configure_repairs(options));
     eventually_async("the replica waits for room", || async {
-        let status = admin.status().await;
+        let status = admin.overview.status().await;
         let mut warnings = status.warnings.iter();
         !status.settled && warnings.any(|warning| warning.contains("replicas wait for room"))
     })
     .await;
-    assert_eq!(admin.repair_report().groups_without_room, 1);
+    assert_eq!(admin.local.repair_report().groups_without_room, 1);
     append(&nodes[0], "old", "!").await;
-    assert_eq!(admin.nodes()[spare].replicas, 0);
+    assert_eq!(admin.overview.nodes()[spare].replicas, 0);
 
     cluster.volumes[spare].set_room(100 * MIB);
     eventually_async("the replica has moved", || async {
-        assert!(nodes.iter().all(|node| node.admin().is_ready()));
-        admin.nodes()[dead].replicas == 0 && admin.status().await.settled
+        assert!(nodes.iter().all(|node| node.admin().local.is_ready()));
+        admin.overview.nodes()[dead].replicas == 0 && admin.overview.status().await.settled
     })
     .await;
-    assert_eq!(admin.repair_report().groups_without_room, 0);
+    assert_eq!(admin.local.repair_report().groups_without_room, 0);
     assert_eq!(Alarms::of_this_test().copies(), 1);
 }
 
@@ -333,7 +339,7 @@ async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
 async fn copy_that_meets_a_quota_goes_to_another_node() {
     let (cluster, mut nodes) = Cluster::start(5).await;
     let dead = (1..5)
-        .rfind(|node| nodes[0].admin().nodes()[*node].replicas > 0)
+        .rfind(|node| nodes[0].admin().overview.nodes()[*node].replicas > 0)
         .unwrap();
     cluster.quota.is_set.store(true, Ordering::Relaxed);
     nodes.remove(dead).close().await.unwrap();
@@ -360,15 +366,15 @@ async fn copy_for_a_lagging_node_waits_for_room() {
     cluster.volumes[2].set_free(9 * MIB);
     nodes.push(cluster.reopen(2).await);
     eventually_async("the copy waits for room", || async {
-        let work = nodes[2].admin().own_work();
+        let work = nodes[2].admin().work.of_this_node();
         let mut entries = work.iter().flat_map(|summary| &summary.entries);
         entries.any(|entry| entry.missing_bytes > 0)
     })
     .await;
     assert_eq!(alarms.copies(), 0);
-    assert!(!nodes[2].admin().is_ready());
+    assert!(!nodes[2].admin().local.is_ready());
     until_disk_is_blamed(&nodes[2]).await;
-    assert!(!nodes[0].admin().status().await.settled);
+    assert!(!nodes[0].admin().overview.status().await.settled);
     append(&nodes[2], "old", "!").await;
 
     cluster.volumes[2].set_room(1000 * MIB);
@@ -397,7 +403,7 @@ async fn store_that_has_made_room_for_its_copy_is_not_damaged_after_a_restart() 
     nodes.push(cluster.reopen(2).await);
     until_settled(&nodes[2]).await;
     replicas_are_equal(&nodes).await;
-    assert_eq!(nodes[2].admin().repair_report().repaired, 0);
+    assert_eq!(nodes[2].admin().local.repair_report().repaired, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -415,7 +421,7 @@ async fn copy_that_a_crash_has_left_takes_no_room_from_the_next() {
 
     nodes.push(cluster.reopen(2).await);
     eventually_async("the store is rebuilt", || async {
-        nodes[2].admin().repair_report().repaired == 1
+        nodes[2].admin().local.repair_report().repaired == 1
     })
     .await;
     replicas_are_equal(&nodes).await;

@@ -16,7 +16,7 @@ async fn in_zones(zones: &[&str]) -> (Vec<Place>, Vec<Node>) {
     });
     let nodes = futures_util::future::try_join_all(opened).await.unwrap();
     eventually_async("the cluster is settled", || async {
-        nodes[0].admin().status().await.settled
+        nodes[0].admin().overview.status().await.settled
     })
     .await;
     (places, nodes)
@@ -34,8 +34,8 @@ fn replace_after(nodes: &[Node], seconds: u64) {
 async fn dead_node_replicas_move_within_zone_unless_disabled() {
     let (mut places, mut nodes) = in_zones(&["a", "a", "b", "c", "c"]).await;
     let admin = nodes[0].admin();
-    let replicas = |node: usize| admin.nodes()[node].replicas;
-    let warnings = admin.status().await.warnings;
+    let replicas = |node: usize| admin.overview.nodes()[node].replicas;
+    let warnings = admin.overview.status().await.warnings;
     assert!(
         warnings.len() == 1 && warnings[0].contains("more nodes (5) than groups (3)"),
         "{warnings:?}"
@@ -50,25 +50,25 @@ async fn dead_node_replicas_move_within_zone_unless_disabled() {
     replace_after(&nodes, 0);
     nodes.pop().unwrap().close().await.unwrap();
     eventually_async("the node is missed", || async {
-        !admin.status().await.nodes[4].answers
+        !admin.overview.status().await.nodes[4].answers
     })
     .await;
     // Nothing moves, although more time passes than the setting below allows.
     tokio::time::sleep(Duration::from_secs(7)).await;
-    assert!(replicas(4) > 0 && !admin.status().await.settled);
+    assert!(replicas(4) > 0 && !admin.overview.status().await.settled);
 
     replace_after(&nodes, 5);
     eventually_async("the replicas have moved", || async {
-        replicas(4) == 0 && admin.status().await.settled
+        replicas(4) == 0 && admin.overview.status().await.settled
     })
     .await;
     assert_eq!(replicas(3), 3);
-    assert!(admin.status().await.warnings[0].contains("node 5 has been unreachable"));
+    assert!(admin.overview.status().await.warnings[0].contains("node 5 has been unreachable"));
     assert_eq!(read_all(&nodes[3], "kept", Consistency::Linearizable).await, "data");
 
     let returned = places[4].open(|options| options.zone = "c".to_owned()).await.unwrap();
     eventually_async("it has its share again", || async {
-        replicas(4) > 0 && admin.status().await.settled
+        replicas(4) > 0 && admin.overview.status().await.settled
     })
     .await;
     assert_eq!(read_all(&returned, "kept", Consistency::Linearizable).await, "data");
@@ -78,7 +78,7 @@ async fn dead_node_replicas_move_within_zone_unless_disabled() {
 async fn zone_with_majority_causes_warning() {
     let (_places, nodes) = in_zones(&["a", "a", "b"]).await;
     assert_eq!(
-        nodes[2].admin().status().await.warnings,
+        nodes[2].admin().overview.status().await.warnings,
         ["zone a holds a majority of the replicas in 3 of 3 groups: these groups stop if that zone fails"]
     );
 }

@@ -81,7 +81,7 @@ async fn append_to_all(node: &Node, streams: &[StreamName], bytes: usize) {
 }
 
 async fn disk_warnings(node: &Node) -> usize {
-    let warnings = node.admin().status().await.warnings;
+    let warnings = node.admin().overview.status().await.warnings;
     warnings.iter().filter(|text| text.contains("IOPS")).count()
 }
 

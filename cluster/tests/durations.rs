@@ -40,7 +40,7 @@ impl Cluster {
         };
         cluster.open(&[0, 1, 2]).await;
         eventually_async("the cluster is settled", || async {
-            cluster.node(0).admin().status().await.settled
+            cluster.node(0).admin().overview.status().await.settled
         })
         .await;
         cluster
@@ -83,13 +83,13 @@ impl Cluster {
     /// Makes a node the leader of the only group.
     async fn lead(&self, at: usize) {
         let admin = self.node(at).admin();
-        let nodes = admin.nodes();
+        let nodes = admin.overview.nodes();
         let own = nodes.iter().find(|node| node.peer_address == self.places[at].address);
         let id = own.unwrap().id;
         eventually_async("the node leads", || async {
-            let leads = admin.groups().await[0].leader_node == Some(id);
+            let leads = admin.overview.groups().await[0].leader_node == Some(id);
             if !leads {
-                let _ = admin.transfer(1, id).await;
+                let _ = admin.leaders.transfer(1, id).await;
             }
             leads
         })
@@ -119,7 +119,7 @@ impl Cluster {
     async fn until_all_respond(&self, expected: bool) {
         for at in 0..3 {
             eventually_async("the failure detector has noticed", || async {
-                let nodes = self.node(at).admin().status().await.nodes;
+                let nodes = self.node(at).admin().overview.status().await.nodes;
                 nodes.iter().all(|node| node.answers) == expected
             })
             .await;
@@ -285,7 +285,7 @@ async fn rolling_restart_loses_no_time() {
 async fn groups_work_with_clocks_one_hour_apart() {
     let mut cluster = Cluster::new(|options| (options.groups, options.replication_factor) = (3, 1)).await;
     // Each node has one group, and each group gets one of these streams.
-    let state = Arc::clone(&cluster.node(0).admin().states().borrow());
+    let state = Arc::clone(&cluster.node(0).admin().control.states().borrow());
     let in_group = |group: u64, prefix: &str| {
         let mut names = (0..).map(|number| format!("{prefix}{number}"));
         names.find(|name| state.group_of(name).unwrap().0 == group).unwrap()
@@ -298,7 +298,7 @@ async fn groups_work_with_clocks_one_hour_apart() {
     // The node's group resumes from its log, and takes a stream before the others are heard.
     cluster.partition.isolate(&cluster.places[2].address);
     cluster.open(&[2]).await;
-    let own = cluster.node(2).admin().report().replicas[1].group;
+    let own = cluster.node(2).admin().local.report().replicas[1].group;
     let ttl = in_group(own, "ttl/");
     cluster
         .node(2)

@@ -155,7 +155,10 @@ async fn restart_and_shutdown_under_load_log_no_error() {
         }
         drop(node);
         nodes.insert(at, places[at].open(|_| {}).await.unwrap());
-        eventually_async("the node has caught up", || async { nodes[at].admin().is_ready() }).await;
+        eventually_async("the node has caught up", || async {
+            nodes[at].admin().local.is_ready()
+        })
+        .await;
     }
     tokio::select! {
         _ = load(&nodes[0]) => {}

@@ -98,7 +98,7 @@ async fn create(node: &Node, stream: &str) {
 
 async fn until_cause(node: &Node, cause: Option<&str>) {
     eventually_async("the status changes", || async {
-        node.admin().node_health().cause.as_deref() == cause
+        node.admin().local.node_health().cause.as_deref() == cause
     })
     .await;
 }
@@ -119,9 +119,9 @@ async fn quota_refuses_appends_while_reads_deletes_and_restarts_go_on() {
         .unwrap();
     for is_restarted in [false, true] {
         until_cause(&node, Some("disk-full")).await;
-        assert!(node.admin().is_ready());
+        assert!(node.admin().local.is_ready());
         eventually_async("the node refuses writes", || async {
-            node.admin().report().refuses_writes
+            node.admin().local.report().refuses_writes
         })
         .await;
         let refused = node
@@ -167,9 +167,9 @@ async fn hung_store_makes_a_single_node_unready() {
     });
     until_cause(&node, Some("storage-hung")).await;
     writer.abort();
-    assert!(!node.admin().is_ready());
-    assert!(!node.admin().status().await.settled);
-    let warnings = node.admin().status().await.warnings;
+    assert!(!node.admin().local.is_ready());
+    assert!(!node.admin().overview.status().await.settled);
+    let warnings = node.admin().overview.status().await.warnings;
     assert!(
         warnings.iter().any(|warning| warning.contains("has applied nothing")),
         "{warnings:?}"
@@ -201,7 +201,7 @@ async fn new_replica_waits_for_space() {
     })
     .await;
     assert_eq!(read_all(&full, "a", Consistency::Linearizable).await, "kept");
-    assert!(!full.admin().is_ready());
+    assert!(!full.admin().local.is_ready());
 
     files.is_over_quota.store(false, Ordering::Relaxed);
     until_cause(&full, None).await;

@@ -36,13 +36,13 @@ async fn bootstrap_in_any_order_forms_one_cluster() {
     nodes.push(late.unwrap());
     let mut clusters = BTreeSet::new();
     for node in &nodes {
-        let status = node.admin().status().await;
+        let status = node.admin().overview.status().await;
         clusters.insert(status.cluster);
         assert_eq!(status.nodes.len(), 3);
     }
     assert_eq!(clusters.len(), 1, "{clusters:?}");
     until_led(&nodes[0]).await;
-    for group in nodes[0].admin().groups().await {
+    for group in nodes[0].admin().overview.groups().await {
         assert_eq!(group.replicas.len(), 3, "{group:?}");
     }
 }
@@ -60,7 +60,7 @@ async fn restarted_node_rejoins_with_its_data() {
     append(&nodes[1], "a", "two,").await;
     // The list of nodes is only needed for the first start.
     let node = places[2].open(|_| {}).await.unwrap();
-    assert_eq!(node.admin().status().await.nodes.len(), 3);
+    assert_eq!(node.admin().overview.status().await.nodes.len(), 3);
     assert_eq!(read_all(&node, "a", Default::default()).await, "one,two,");
     append(&node, "a", "three").await;
     assert_eq!(read_all(&nodes[0], "a", Default::default()).await, "one,two,three");
@@ -77,13 +77,13 @@ async fn node_with_empty_disk_joins_as_new_node() {
         .await
         .unwrap();
     append(&nodes[0], "a", "kept").await;
-    let before = nodes[1].admin().status().await;
+    let before = nodes[1].admin().overview.status().await;
     // The first node loses its disk, and must not bootstrap a second cluster.
     nodes.remove(0).close().await.unwrap();
     places[0].wipe();
     let addresses: Vec<String> = places.iter().map(|place| place.address.clone()).collect();
     let node = places[0].open(move |options| options.nodes = addresses).await.unwrap();
-    let after = node.admin().status().await;
+    let after = node.admin().overview.status().await;
     assert_eq!(after.cluster, before.cluster);
     assert_eq!(after.nodes.len(), 4, "{after:?}");
     let own = after.nodes.iter().find(|node| node.id == after.answered_by).unwrap();
@@ -92,14 +92,14 @@ async fn node_with_empty_disk_joins_as_new_node() {
     assert_eq!(read_all(&node, "a", Default::default()).await, "kept");
     // It replaces the lost node, and gets the same data again.
     eventually_async("the new node hosts all groups", || async {
-        let groups = node.admin().groups().await;
+        let groups = node.admin().overview.groups().await;
         let on_new =
             |group: &Group| group.change.is_none() && group.replicas.iter().any(|replica| replica.node == own.id);
         groups.iter().all(|group| on_new(group) && group.replicas.len() == 3)
     })
     .await;
     eventually_async("the lost node is removed", || async {
-        node.admin().nodes()[0].state == "removed"
+        node.admin().overview.nodes()[0].state == "removed"
     })
     .await;
     nodes.push(node);
@@ -113,11 +113,11 @@ async fn listed_nodes_with_empty_disks_join_discovered_survivors() {
     let listed = &all[..3];
     let mut nodes = join_all(places.iter_mut().map(|place| place.open_discovering(listed, &all))).await;
     eventually_async("it has settled", || async {
-        let status = nodes[4].admin().status().await;
+        let status = nodes[4].admin().overview.status().await;
         status.settled && status.nodes.len() == 5
     })
     .await;
-    let cluster = nodes[4].admin().status().await.cluster;
+    let cluster = nodes[4].admin().overview.status().await.cluster;
     let survivors = nodes.split_off(3);
     let lost = &mut places[..3];
     lost.iter().for_each(Place::expect_errors);
@@ -132,22 +132,22 @@ async fn listed_nodes_with_empty_disks_join_discovered_survivors() {
         };
         let admin = survivors[0].admin();
         eventually_async("the three wait with empty disks", || async {
-            let notes = admin.recover(request.clone()).await.unwrap().notes;
+            let notes = admin.recovery.recover(request.clone()).await.unwrap().notes;
             notes.iter().filter(|note| note.contains("empty")).count() == 3
         })
         .await;
-        let planned = admin.recover(request.clone()).await.unwrap();
+        let planned = admin.recovery.recover(request.clone()).await.unwrap();
         let lost_addresses = planned.plan.lost_nodes.iter().map(|node| &planned.peer_addresses[node]);
         assert_eq!(Vec::from_iter(lost_addresses.cloned()), listed);
         request.dry_run = false;
         request.lost_nodes = planned.plan.lost_nodes;
         request.drop_groups = planned.dropped_groups;
-        admin.recover(request).await.unwrap();
+        admin.recovery.recover(request).await.unwrap();
     };
     let opened = join_all(lost.iter_mut().map(|place| place.open_discovering(listed, &all)));
     let (opened, ()) = tokio::join!(tokio::time::timeout(IN_PROCESS_PATIENCE, opened), recover);
     for node in opened.unwrap() {
-        assert_eq!(node.admin().status().await.cluster, cluster);
+        assert_eq!(node.admin().overview.status().await.cluster, cluster);
     }
 }
 
@@ -163,8 +163,8 @@ async fn bootstrap_waits_for_silent_discovered_node() {
     assert!(early.is_err(), "it has formed a cluster");
     let survivor = survivor.open(|_| {}).await.unwrap();
     let first = opening.await;
-    let cluster = survivor.admin().status().await.cluster;
-    assert_eq!(first.admin().status().await.cluster, cluster);
+    let cluster = survivor.admin().overview.status().await.cluster;
+    assert_eq!(first.admin().overview.status().await.cluster, cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,7 +223,7 @@ async fn damaged_first_node_rejoins_from_new_address() {
     }
     let dir = places[0].dir.path().to_owned();
     eventually_async("all three have everything", || async {
-        let status = nodes[0].admin().status().await;
+        let status = nodes[0].admin().overview.status().await;
         let voters = status.nodes.iter().filter(|node| node.votes_in_meta_group);
         let identity = std::fs::read_to_string(dir.join("identity.json")).unwrap();
         status.settled && voters.count() == 3 && identity.contains(&addresses[2])
@@ -235,7 +235,7 @@ async fn damaged_first_node_rejoins_from_new_address() {
     let node = places[0].open(|_| {}).await.unwrap();
     assert_eq!(read_all(&node, "a", Default::default()).await, "kept");
     eventually_async("the old node is removed", || async {
-        let states = node.admin().nodes().into_iter().map(|node| node.state);
+        let states = node.admin().overview.nodes().into_iter().map(|node| node.state);
         states.eq(["removed", "active", "active", "active"])
     })
     .await;
@@ -294,7 +294,7 @@ async fn rejoin_spares_newer_copied_and_foreign_files() {
     let waited = tokio::time::timeout(Duration::from_secs(3), stranger.open(wish)).await;
     assert!(waited.is_err());
     assert_eq!(std::fs::read(identity(&stranger)).unwrap(), damaged);
-    assert_eq!(nodes[0].admin().nodes().len(), 3);
+    assert_eq!(nodes[0].admin().overview.nodes().len(), 3);
 }
 
 /// Two nodes start without their volumes, and are restarted with them.
@@ -317,6 +317,9 @@ async fn abandoned_joins_without_a_majority_replace_nobody() {
         place.dir = volume;
         nodes.push(place.open(|_| {}).await.unwrap());
     }
-    eventually_async("it has settled", || async { nodes[0].admin().status().await.settled }).await;
-    assert_eq!(nodes[0].admin().status().await.nodes.len(), 3);
+    eventually_async("it has settled", || async {
+        nodes[0].admin().overview.status().await.settled
+    })
+    .await;
+    assert_eq!(nodes[0].admin().overview.status().await.nodes.len(), 3);
 }

@@ -14,12 +14,12 @@ use crate::subscriptions::{BASE_URL, create_json, pull, write};
 use crate::support::{Place, append, name, read_all, scattered, until_led};
 
 fn group_of(node: &Node, name: &str) -> u64 {
-    node.admin().states().borrow().group_of(name).unwrap().0
+    node.admin().control.states().borrow().group_of(name).unwrap().0
 }
 
 /// The groups that a node has.
 fn groups_on(node: &Node) -> Vec<u64> {
-    let replicas = node.admin().report().replicas;
+    let replicas = node.admin().local.report().replicas;
     let groups = replicas.into_iter().map(|replica| replica.group);
     groups.filter(|group| *group != 0).collect()
 }

@@ -194,11 +194,11 @@ async fn policy_limits_subscriptions_of_all_groups() {
         policy.policy.max_streams = Some(1);
         policy.each_child = each_child;
         policy.max_subscriptions = Some(limit);
-        nodes[0].admin().set_policy(&policy).await.unwrap();
+        nodes[0].admin().policies.set(&policy).await.unwrap();
     }
     for node in &nodes {
         eventually_async("the node knows the last policy", || async {
-            node.admin().quota("teams/red").await.is_some()
+            node.admin().policies.quota("teams/red").await.is_some()
         })
         .await;
     }

@@ -70,12 +70,13 @@ async fn growth_from_one_node_to_three_keeps_streams() {
         }
     }
     eventually_async("every group has three replicas", || async {
-        is_settled(&nodes[0].admin().groups().await, 3)
+        is_settled(&nodes[0].admin().overview.groups().await, 3)
     })
     .await;
     eventually_async("all three vote in the meta group", || async {
         nodes[0]
             .admin()
+            .overview
             .nodes()
             .iter()
             .filter(|node| node.votes_in_meta_group)
@@ -97,9 +98,9 @@ async fn growth_from_one_node_to_three_keeps_streams() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_move_and_decommission_complete() {
     let (_places, nodes, fourth) = three_and_one_more().await;
-    let id = fourth.admin().status().await.answered_by;
+    let id = fourth.admin().overview.status().await.answered_by;
     eventually_async("the new node has its share", || async {
-        let groups = fourth.admin().groups().await;
+        let groups = fourth.admin().overview.groups().await;
         let share = groups
             .iter()
             .flat_map(|group| &group.replicas)
@@ -108,15 +109,25 @@ async fn replica_move_and_decommission_complete() {
     })
     .await;
     // The first node is removed for good.
-    let leaving = NodeId(nodes[0].admin().status().await.answered_by);
-    fourth.admin().execute(Command::SetDraining(leaving)).await.unwrap();
+    let leaving = NodeId(nodes[0].admin().overview.status().await.answered_by);
+    fourth
+        .admin()
+        .control
+        .execute(Command::SetDraining(leaving))
+        .await
+        .unwrap();
     eventually_async("nothing is in the way of removing the node", || async {
-        let nodes = fourth.admin().nodes();
+        let nodes = fourth.admin().overview.nodes();
         let leaving = nodes.iter().find(|node| node.id == leaving.0).unwrap();
         leaving.in_the_way.as_ref().is_some_and(Vec::is_empty)
     })
     .await;
-    fourth.admin().execute(Command::RemoveNode(leaving)).await.unwrap();
+    fourth
+        .admin()
+        .control
+        .execute(Command::RemoveNode(leaving))
+        .await
+        .unwrap();
     nodes[0].close().await.unwrap();
     for stream in 0..10 {
         let stream = format!("s/{stream}");
@@ -130,7 +141,7 @@ async fn replica_move_and_decommission_complete() {
 async fn leadership_transfer_on_request() {
     let (_places, nodes) = three().await;
     until_led(&nodes[0]).await;
-    let group = nodes[0].admin().groups().await.remove(0);
+    let group = nodes[0].admin().overview.groups().await.remove(0);
     let target = group
         .replicas
         .iter()
@@ -139,17 +150,18 @@ async fn leadership_transfer_on_request() {
     let target = target.node;
     eventually_async("the target of the transfer leads", || async {
         // Repeated, as a target that lacks entries at that moment refuses.
-        let _ = nodes[1].admin().transfer(group.id, target).await;
-        let now = nodes[2].admin().groups().await;
+        let _ = nodes[1].admin().leaders.transfer(group.id, target).await;
+        let now = nodes[2].admin().overview.groups().await;
         now.iter()
             .any(|now| now.id == group.id && now.leader_node == Some(target))
     })
     .await;
-    let unknown = nodes[0].admin().transfer(999, target).await;
+    let unknown = nodes[0].admin().leaders.transfer(999, target).await;
     assert!(unknown.is_err());
     assert!(
         nodes[0]
             .admin()
+            .control
             .execute(StartMove {
                 group: GroupId(group.id),
                 from: None,
@@ -169,8 +181,8 @@ async fn leadership_transfer_to_self_keeps_leader() {
         .await
         .unwrap();
     until_led(&node).await;
-    for group in node.admin().groups().await {
-        node.admin().transfer(group.id, 1).await.unwrap();
+    for group in node.admin().overview.groups().await {
+        node.admin().leaders.transfer(group.id, 1).await.unwrap();
     }
     append(&node, "s", "x").await;
     assert_eq!(read_all(&node, "s", Consistency::Linearizable).await, "x");
@@ -193,10 +205,10 @@ async fn leadership_transfer_avoids_unresponsive_node() {
             .unwrap();
     }
     let gone = nodes.pop().unwrap();
-    let id = gone.admin().status().await.answered_by;
+    let id = gone.admin().overview.status().await.answered_by;
     gone.close().await.unwrap();
     eventually_async("the others lead", || async {
-        let groups = nodes[0].admin().groups().await;
+        let groups = nodes[0].admin().overview.groups().await;
         groups
             .iter()
             .all(|group| group.leader_node.is_some_and(|node| node != id))
@@ -204,8 +216,8 @@ async fn leadership_transfer_avoids_unresponsive_node() {
     .await;
     // Wait until the node counts as gone.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    for group in nodes[0].admin().groups().await {
-        assert!(nodes[0].admin().transfer(group.id, id).await.is_err());
+    for group in nodes[0].admin().overview.groups().await {
+        assert!(nodes[0].admin().leaders.transfer(group.id, id).await.is_err());
     }
     // No group is waiting for another election.
     for stream in 0..12 {
@@ -217,27 +229,32 @@ async fn leadership_transfer_avoids_unresponsive_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn decommission_during_move_keeps_quorum() {
     let (_places, nodes, fourth) = three_and_one_more().await;
-    let id = NodeId(fourth.admin().status().await.answered_by);
+    let id = NodeId(fourth.admin().overview.status().await.answered_by);
     // The delays range from the first step of the first move to the last step of the second.
     for delay_ms in [0, 400, 800, 1200, 1600, 2000] {
-        nodes[0].admin().execute(Command::SetActive(id)).await.unwrap();
+        nodes[0].admin().control.execute(Command::SetActive(id)).await.unwrap();
         eventually_async("something moves to the new node", || async {
-            let groups = nodes[0].admin().groups().await;
+            let groups = nodes[0].admin().overview.groups().await;
             groups
                 .iter()
                 .any(|group| group.replicas.iter().any(|replica| replica.node == id.0))
         })
         .await;
         tokio::time::sleep(Duration::from_millis(delay_ms)).await;
-        nodes[0].admin().execute(Command::SetDraining(id)).await.unwrap();
+        nodes[0]
+            .admin()
+            .control
+            .execute(Command::SetDraining(id))
+            .await
+            .unwrap();
         eventually_async("all groups are as they should be without it", || async {
-            let groups = nodes[0].admin().groups().await;
+            let groups = nodes[0].admin().overview.groups().await;
             let mut replicas = groups.iter().flat_map(|group| &group.replicas);
             is_settled(&groups, 3) && replicas.all(|replica| replica.node != id.0)
         })
         .await;
     }
-    nodes[0].admin().execute(Command::RemoveNode(id)).await.unwrap();
+    nodes[0].admin().control.execute(Command::RemoveNode(id)).await.unwrap();
     fourth.close().await.unwrap();
     replicas_are_equal(&nodes).await;
     for stream in 0..10 {

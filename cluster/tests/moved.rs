@@ -31,7 +31,7 @@ async fn all_take_part(places: &[Place], nodes: &[Node]) {
     until_led(&nodes[0]).await;
     for node in nodes {
         eventually_async("every node knows where all are", || async {
-            let known = node.admin().nodes();
+            let known = node.admin().overview.nodes();
             let is_known = |place: &Place| known.iter().any(|node| node.peer_address == place.address);
             places.iter().all(is_known)
         })
@@ -92,7 +92,7 @@ async fn moved_node_reaches_leader_elected_without_it() {
     let node = fourth.open(move |options| options.join = join).await.unwrap();
     let leader = Cell::new(None);
     eventually_async("the fourth node knows the leader", || async {
-        leader.set(node.admin().status().await.meta_leader);
+        leader.set(node.admin().overview.status().await.meta_leader);
         leader.get().is_some()
     })
     .await;
@@ -100,12 +100,12 @@ async fn moved_node_reaches_leader_elected_without_it() {
     node.close().await.unwrap();
     fourth.move_away().await;
     let mut old = 0;
-    while nodes[old].admin().status().await.answered_by != leader {
+    while nodes[old].admin().overview.status().await.answered_by != leader {
         old += 1;
     }
     nodes.remove(old).close().await.unwrap();
     eventually_async("another node leads", || async {
-        let status = nodes[0].admin().status().await;
+        let status = nodes[0].admin().overview.status().await;
         status.meta_leader.is_some_and(|now| now != leader)
     })
     .await;

@@ -18,6 +18,7 @@ async fn create_token(node: &Node, grants: &[&str]) {
     };
     let name = "web".to_owned();
     node.admin()
+        .control
         .execute(Command::CreateToken { name, token })
         .await
         .unwrap();
@@ -25,6 +26,7 @@ async fn create_token(node: &Node, grants: &[&str]) {
 
 async fn revoke_token(node: &Node) {
     node.admin()
+        .control
         .execute(Command::RevokeToken("web".to_owned()))
         .await
         .unwrap();

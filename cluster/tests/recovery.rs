@@ -47,7 +47,10 @@ async fn five() -> (Vec<Place>, Vec<Node>) {
     });
     let nodes = futures_util::future::join_all(opened).await;
     let nodes: Vec<Node> = nodes.into_iter().map(Result::unwrap).collect();
-    eventually_async("it has settled", || async { nodes[0].admin().status().await.settled }).await;
+    eventually_async("it has settled", || async {
+        nodes[0].admin().overview.status().await.settled
+    })
+    .await;
     (places, nodes)
 }
 
@@ -56,13 +59,21 @@ async fn plan(node: &Node) -> RecoveryReport {
         dry_run: true,
         ..RecoveryRequest::default()
     };
-    node.admin().recover(request).await.unwrap()
+    node.admin().recovery.recover(request).await.unwrap()
 }
 
 fn stores_keys(node: &Node) -> bool {
     let slot = Slot::new(weir_protocol::slot::of_control_path("")).unwrap();
-    let group = node.admin().states().borrow().cluster().unwrap().slots.group(slot);
-    let replicas = node.admin().report().replicas;
+    let group = node
+        .admin()
+        .control
+        .states()
+        .borrow()
+        .cluster()
+        .unwrap()
+        .slots
+        .group(slot);
+    let replicas = node.admin().local.report().replicas;
     replicas.iter().any(|replica| replica.group == group.0)
 }
 
@@ -86,7 +97,8 @@ async fn assert_wake_token_is_shared(issuer: &Node, verifier: &Node) {
 }
 
 async fn until_recovered(nodes: &[Node]) {
-    let has_recovered = |node: &Node| node.admin().recovery_status().is_some() && node.admin().refusal().is_none();
+    let has_recovered =
+        |node: &Node| node.admin().recovery.last().is_some() && node.admin().recovery.refusal().is_none();
     eventually_async("all serve", || async { nodes.iter().all(has_recovered) }).await;
 }
 
@@ -108,9 +120,9 @@ async fn two_survivors_of_five_keep_every_group_that_either_has() {
     write_streams(&nodes[0]).await;
     replicas_are_equal(&nodes).await;
     // The second survivor has all groups that the first lacks.
-    let groups = nodes[0].admin().groups().await;
+    let groups = nodes[0].admin().overview.groups().await;
     let hosts = |node: &Node| {
-        let replicas = node.admin().report().replicas;
+        let replicas = node.admin().local.report().replicas;
         BTreeSet::from_iter(replicas.iter().map(|replica| replica.group))
     };
     let pairs = (0..5).flat_map(|first| (first + 1..5).map(move |second| (first, second)));
@@ -128,10 +140,10 @@ async fn two_survivors_of_five_keep_every_group_that_either_has() {
     assert_eq!((planned.plan.lost_nodes.len(), planned.dropped_groups.len()), (3, 0));
     assert!(planned.plan.groups.iter().any(|group| group.loss == Loss::RecentWrites));
     let mut request = RecoveryRequest::default();
-    let refused = nodes[1].admin().recover(request.clone()).await;
+    let refused = nodes[1].admin().recovery.recover(request.clone()).await;
     assert!(matches!(refused, Err(AdminError::Impossible(_))), "{refused:?}");
     request.lost_nodes = planned.plan.lost_nodes;
-    nodes[1].admin().recover(request).await.unwrap();
+    nodes[1].admin().recovery.recover(request).await.unwrap();
     until_recovered(&nodes).await;
     for number in 0..STREAMS {
         let stream = format!("s{number}");
@@ -142,7 +154,7 @@ async fn two_survivors_of_five_keep_every_group_that_either_has() {
         );
     }
     eventually_async("it has settled again", || async {
-        nodes[0].admin().status().await.settled
+        nodes[0].admin().overview.status().await.settled
     })
     .await;
     replicas_are_equal(&nodes).await;
@@ -165,12 +177,12 @@ async fn group_without_replica_is_dropped_only_with_consent() {
         lost_nodes: planned.plan.lost_nodes,
         ..RecoveryRequest::default()
     };
-    let refusal = nodes[0].admin().recover(request.clone()).await.unwrap_err();
+    let refusal = nodes[0].admin().recovery.recover(request.clone()).await.unwrap_err();
     assert!(refusal.to_string().contains("no surviving replica"), "{refusal}");
-    assert_eq!(nodes[0].admin().refusal(), None);
+    assert_eq!(nodes[0].admin().recovery.refusal(), None);
 
     request.drop_groups.clone_from(&planned.dropped_groups);
-    nodes[0].admin().recover(request).await.unwrap();
+    nodes[0].admin().recovery.recover(request).await.unwrap();
     until_recovered(&nodes).await;
     let mut created = 0;
     for number in 0..STREAMS {
@@ -186,9 +198,14 @@ async fn group_without_replica_is_dropped_only_with_consent() {
     assert_wake_token_is_shared(&nodes[0], &nodes[1]).await;
 
     // A later recovery does not forget them.
-    nodes[1].admin().recover(RecoveryRequest::default()).await.unwrap();
+    nodes[1]
+        .admin()
+        .recovery
+        .recover(RecoveryRequest::default())
+        .await
+        .unwrap();
     until_recovered(&nodes).await;
-    let status = nodes[1].admin().status().await;
+    let status = nodes[1].admin().overview.status().await;
     let recovery = status.recovery.unwrap();
     let dropped = Vec::from_iter(recovery.dropped_groups.iter().map(|dropped| dropped.group));
     assert_eq!((recovery.count, dropped), (2, planned.dropped_groups));

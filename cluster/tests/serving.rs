@@ -195,17 +195,17 @@ pub(crate) async fn limit_users(node: &Node, max_bytes: u64) {
     state.policy.prefix = "users/*".to_owned();
     state.policy.max_bytes = Some(max_bytes);
     state.each_child = true;
-    node.admin().set_policy(&state).await.expect("a policy");
+    node.admin().policies.set(&state).await.expect("a policy");
     eventually_async("the policy is in force", || async {
-        let is_pending = node.admin().policies().await.expect("policies")[0].pending;
-        !is_pending && node.admin().quota("users/nobody").await.is_some()
+        let is_pending = node.admin().policies.list().await.expect("policies")[0].pending;
+        !is_pending && node.admin().policies.quota("users/nobody").await.is_some()
     })
     .await;
 }
 
 /// The totals by which the node enforces the quota.
 pub(crate) async fn used(node: &Node, user: &str) -> Totals {
-    node.admin().quota(user).await.expect("a quota").used
+    node.admin().policies.quota(user).await.expect("a quota").used
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,21 +9,29 @@ use weir_test_kit::wait::eventually_async;
 use crate::support::{places, three};
 
 async fn until_settled(node: &Node) {
-    eventually_async("it has settled", || async { node.admin().status().await.settled }).await;
+    eventually_async("it has settled", || async {
+        node.admin().overview.status().await.settled
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_nodes_serve_once_a_recovery_has_settled() {
     let (_places, nodes) = three().await;
     until_settled(&nodes[0]).await;
-    nodes[0].admin().recover(RecoveryRequest::default()).await.unwrap();
+    nodes[0]
+        .admin()
+        .recovery
+        .recover(RecoveryRequest::default())
+        .await
+        .unwrap();
     eventually_async("the recovery has settled", || async {
-        let status = nodes[0].admin().status().await;
+        let status = nodes[0].admin().overview.status().await;
         status.settled && status.recovery.is_some()
     })
     .await;
     for node in &nodes {
-        assert_eq!(node.admin().why_not_ready(), None);
+        assert_eq!(node.admin().local.why_not_ready(), None);
     }
 }
 
@@ -31,11 +39,11 @@ async fn all_nodes_serve_once_a_recovery_has_settled() {
 async fn all_nodes_know_a_change_once_it_has_settled() {
     let (_places, nodes) = three().await;
     until_settled(&nodes[0]).await;
-    let id = nodes[2].admin().node_health().node;
-    nodes[0].admin().cordon(id).await.unwrap();
+    let id = nodes[2].admin().local.node_health().node;
+    nodes[0].admin().leaders.cordon(id).await.unwrap();
     until_settled(&nodes[0]).await;
     for node in &nodes {
-        assert!(node.admin().states().borrow().is_cordoned(NodeId(id)));
+        assert!(node.admin().control.states().borrow().is_cordoned(NodeId(id)));
     }
 }
 
@@ -43,11 +51,11 @@ async fn all_nodes_know_a_change_once_it_has_settled() {
 async fn node_that_turns_clients_away_keeps_the_cluster_unsettled() {
     let (_places, nodes) = three().await;
     until_settled(&nodes[0]).await;
-    nodes[2].admin().set_client_port_open(false);
+    nodes[2].admin().local.set_client_port_open(false);
     for node in &nodes {
-        assert!(!node.admin().status().await.settled);
+        assert!(!node.admin().overview.status().await.settled);
     }
-    nodes[2].admin().set_client_port_open(true);
+    nodes[2].admin().local.set_client_port_open(true);
     until_settled(&nodes[0]).await;
 }
 
@@ -64,11 +72,11 @@ async fn stopped_voter_without_replicas_keeps_the_cluster_unsettled() {
     });
     let mut nodes = Vec::from_iter(join_all(opened).await.into_iter().map(Result::unwrap));
     until_settled(&nodes[0]).await;
-    let has_no_replica = |node: &Node| node.admin().report().replicas.len() == 1;
+    let has_no_replica = |node: &Node| node.admin().local.report().replicas.len() == 1;
     let stopped = nodes.remove(nodes.iter().position(has_no_replica).unwrap());
     stopped.close().await.unwrap();
     let status = eventually_async("all groups have a leader, and the node is known to be down", || async {
-        let status = nodes[0].admin().status().await;
+        let status = nodes[0].admin().overview.status().await;
         let is_led = status.meta_leader.is_some() && status.groups_without_leader.is_empty();
         (is_led && status.nodes.iter().any(|node| !node.answers)).then_some(status)
     })
@@ -87,11 +95,14 @@ async fn cluster_is_unsettled_until_configured_nodes_join() {
         .open(|options| options.nodes = addresses.clone())
         .await
         .unwrap();
-    eventually_async("it is ready", || async { first.admin().why_not_ready().is_none() }).await;
-    let status = first.admin().status().await;
+    eventually_async("it is ready", || async {
+        first.admin().local.why_not_ready().is_none()
+    })
+    .await;
+    let status = first.admin().overview.status().await;
     assert_eq!((status.settled, status.missing_nodes), (false, 1));
     let join = addresses[..1].to_vec();
     let _second = places[1].open(|options| options.join = join).await.unwrap();
     until_settled(&first).await;
-    assert_eq!(first.admin().status().await.missing_nodes, 0);
+    assert_eq!(first.admin().overview.status().await.missing_nodes, 0);
 }

@@ -14,13 +14,13 @@ use crate::partition::Partition;
 use crate::support::{append, append_text, name, read_all, replicas_are_equal};
 
 async fn until_status(node: &Node, status: &str) {
-    eventually_async(status, || async { node.admin().node_health().status == status }).await;
+    eventually_async(status, || async { node.admin().local.node_health().status == status }).await;
 }
 
 /// Waits for a status with this warning, which must not be settled.
 async fn until_warned(node: &Node, text: &str) {
     eventually_async(text, || async {
-        let status = node.admin().status().await;
+        let status = node.admin().overview.status().await;
         !status.settled && status.warnings.iter().any(|warning| warning.contains(text))
     })
     .await;
@@ -40,7 +40,7 @@ async fn leader_with_hung_disk_is_replaced_and_says_so() {
     until_status(&nodes[0], "stalled").await;
     until_handed_over(&nodes[1], id).await;
     until_warned(&nodes[1], &format!("node {id} is stalled: its disk")).await;
-    assert!(!nodes[0].admin().is_ready());
+    assert!(!nodes[0].admin().local.is_ready());
     assert!(nodes[0].streams().is_cut_off(&name("a")));
     let refused = nodes[0]
         .streams()
@@ -69,8 +69,8 @@ async fn nodes_stay_ready_when_all_disks_hang() {
             .await
     });
     eventually_async("the sync has hung for longer than a stall takes", || async {
-        assert!(nodes.iter().all(|node| node.admin().is_ready()));
-        nodes[0].admin().progress().unfinished_sync.as_secs() >= 5
+        assert!(nodes.iter().all(|node| node.admin().local.is_ready()));
+        nodes[0].admin().local.progress().unfinished_sync.as_secs() >= 5
     })
     .await;
     until_warned(&nodes[1], &format!("a sync on the disk of node {id}")).await;
@@ -85,19 +85,19 @@ async fn third_node_leads_when_a_link_breaks() {
     let (places, nodes, id) = three(&partition).await;
     partition.break_link(&places[0].address, &places[1].address);
     until_warned(&nodes[2], &format!("its network link to node {id} is broken")).await;
-    let third = Some(nodes[2].admin().node_health().node);
+    let third = Some(nodes[2].admin().local.node_health().node);
     eventually_async("the third node leads all groups", || async {
         let admin = nodes[2].admin();
-        admin.groups().await[0].leader_node == third && admin.status().await.meta_leader == third
+        admin.overview.groups().await[0].leader_node == third && admin.overview.status().await.meta_leader == third
     })
     .await;
     eventually_async("a transfer to a sick node is refused", || async {
-        let transferred = nodes[2].admin().transfer(1, id).await;
+        let transferred = nodes[2].admin().leaders.transfer(1, id).await;
         transferred.is_err_and(|error| error.to_string().contains("again at once: its network link to node"))
     })
     .await;
     for node in &nodes {
-        eventually_async("the node is ready", || async { node.admin().is_ready() }).await;
+        eventually_async("the node is ready", || async { node.admin().local.is_ready() }).await;
         append(node, "a", "x").await;
     }
     assert_eq!(read_all(&nodes[1], "a", Consistency::Linearizable).await, "xxx");
@@ -118,7 +118,7 @@ async fn isolated_node_ends_its_watches_and_is_not_ready() {
     );
     assert!(nodes[1].streams().is_cut_off(&name("a")));
     until_status(&nodes[1], "cut-off").await;
-    assert!(!nodes[1].admin().is_ready() && nodes[0].admin().is_ready());
+    assert!(!nodes[1].admin().local.is_ready() && nodes[0].admin().local.is_ready());
 
     partition.heal();
     until_status(&nodes[1], "healthy").await;
@@ -139,10 +139,11 @@ async fn full_follower_is_no_part_of_a_majority() {
     })
     .await;
     disk.is_full.store(true, Ordering::Relaxed);
-    let full = nodes[1].admin().node_health().node;
+    let full = nodes[1].admin().local.node_health().node;
     eventually_async("the full node leads nothing", || async {
         nodes[0]
             .admin()
+            .overview
             .status()
             .await
             .meta_leader

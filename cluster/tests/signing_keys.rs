@@ -113,10 +113,13 @@ async fn key_rotation_publishes_both_keys() {
     let old = published(&nodes[0]).await.remove(0);
     signed_by(&old).await;
 
-    let next = nodes[1].admin().rotate_signing_key().await.unwrap();
+    let next = nodes[1].admin().subscriptions.rotate_signing_key().await.unwrap();
     assert!(next.signs_in_ms > 5 * MINUTE_MS && next.id != old, "{next:?}");
     // The same order again, from somebody who has not seen the answer.
-    assert_eq!(nodes[2].admin().rotate_signing_key().await.unwrap().id, next.id);
+    assert_eq!(
+        nodes[2].admin().subscriptions.rotate_signing_key().await.unwrap().id,
+        next.id
+    );
     all_publish(&nodes, &[&old, &next.id]).await;
     clock.by_ms.fetch_add(5 * MINUTE_MS, Ordering::Relaxed);
     signed_by(&old).await;

@@ -35,7 +35,7 @@ async fn long_absent_node_catches_up_by_one_copy() {
     let alarms = Alarms::of_this_test();
     alarms.record_raft_lines();
     // The stopped node lacks this entry, whichever node has led.
-    let last_index = |node: &weir_cluster::Node| node.admin().report().replicas[1].last_log;
+    let last_index = |node: &weir_cluster::Node| node.admin().local.report().replicas[1].last_log;
     let missed = nodes.iter().map(last_index).max().unwrap() + 1;
     let mut expected = "first;".to_owned();
     let big = "x".repeat(20_000);

@@ -25,12 +25,12 @@ const STREAMS: usize = 24;
 /// Splits until the cluster has this many groups, and every node knows that.
 async fn split_to(nodes: &[Node], groups: usize) {
     eventually_async("the split is accepted", || async {
-        nodes[0].admin().split_to(groups as u64).await.is_ok()
+        nodes[0].admin().splits.split_to(groups as u64).await.is_ok()
     })
     .await;
     for node in nodes {
         eventually_async("the splits have ended", || async {
-            let status = node.admin().splits().await;
+            let status = node.admin().splits.status().await;
             status.groups == groups && status.current.is_none()
         })
         .await;
@@ -168,7 +168,7 @@ async fn split_under_load(nodes: &[Node], groups: usize) {
         })
         .await;
     }
-    assert_eq!(node(0).admin().splits().await.failure, None);
+    assert_eq!(node(0).admin().splits.status().await.failure, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -265,20 +265,20 @@ async fn refused_split_gives_reason_and_changes_nothing() {
     let (_places, mut nodes) = three().await;
     let admin = nodes[0].admin().clone();
     let refusal = |result: Result<u64, AdminError>| result.unwrap_err().to_string();
-    assert!(refusal(admin.split(4).await).contains("no group 4"));
-    assert!(refusal(admin.split_to(2).await).contains("cannot be merged"));
-    assert!(refusal(admin.split_to(5000).await).contains("at most 1024"));
+    assert!(refusal(admin.splits.split(4).await).contains("no group 4"));
+    assert!(refusal(admin.splits.split_to(2).await).contains("cannot be merged"));
+    assert!(refusal(admin.splits.split_to(5000).await).contains("at most 1024"));
     nodes.pop().unwrap().close().await.unwrap();
-    let cause = refusal(admin.split(1).await);
+    let cause = refusal(admin.splits.split(1).await);
     assert!(cause.contains("does not respond"), "{cause}");
-    assert_eq!(admin.splits().await.next, None);
+    assert_eq!(admin.splits.status().await.next, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn growth_to_three_and_six_nodes_has_no_warning() {
     let mut places = vec![Place::new().await];
     let mut nodes = vec![places[0].open_automatic(u64::MAX, |_| {}).await];
-    assert_eq!(nodes[0].admin().splits().await.groups, 1);
+    assert_eq!(nodes[0].admin().splits.status().await.groups, 1);
     for number in 0..STREAMS {
         write(&nodes[0], &format!("kept/{number}")).await;
     }
@@ -290,11 +290,11 @@ async fn growth_to_three_and_six_nodes_has_no_warning() {
         }
         eventually_async("the cluster is balanced", || async {
             let admin = nodes[0].admin();
-            let leaders = admin.groups().await.into_iter().map(|group| group.leader_node);
-            BTreeSet::from_iter(leaders.flatten()).len() == size && admin.status().await.settled
+            let leaders = admin.overview.groups().await.into_iter().map(|group| group.leader_node);
+            BTreeSet::from_iter(leaders.flatten()).len() == size && admin.overview.status().await.settled
         })
         .await;
-        assert_eq!(nodes[0].admin().status().await.warnings, [""; 0]);
+        assert_eq!(nodes[0].admin().overview.status().await.warnings, [""; 0]);
         assert_eq!(listed(&nodes[size - 1], "kept/").await.len(), STREAMS);
     }
 }
@@ -313,7 +313,7 @@ async fn oversized_store_is_split() {
         append(&node, &stream, &text).await;
     }
     eventually_async("the group is split", || async {
-        node.admin().splits().await.groups > 1
+        node.admin().splits.status().await.groups > 1
     })
     .await;
     assert_eq!(listed(&node, "large/").await.len(), 60);

@@ -204,6 +204,7 @@ pub(crate) async fn three() -> (Vec<Place>, Vec<Node>) {
     eventually_async("all three vote in the meta group", || async {
         nodes[0]
             .admin()
+            .overview
             .nodes()
             .iter()
             .filter(|node| node.votes_in_meta_group)
@@ -284,16 +285,16 @@ pub(crate) async fn append(node: &Node, stream: &str, text: &str) -> Appended {
 /// Checks that all replicas of a group have the same state at the same position. Every test with several nodes should end
 /// with this, for all nodes in use.
 pub(crate) async fn replicas_are_equal(nodes: &[Node]) {
-    let groups = nodes[0].admin().groups().await;
+    let groups = nodes[0].admin().overview.groups().await;
     for group in std::iter::once(0).chain(groups.iter().map(|group| group.id)) {
         eventually_async("all replicas of a group are at the same index", || async {
             // This node's state may still have a move that is finished.
-            let groups = nodes[0].admin().groups().await;
+            let groups = nodes[0].admin().overview.groups().await;
             let placed = groups.iter().find(|known| known.id == group);
             let replicas = placed.map_or(nodes.len(), |known| known.replicas.len());
             let mut states = Vec::new();
             for node in nodes {
-                states.extend(node.admin().state_hash(group).await.ok());
+                states.extend(node.admin().local.state_hash(group).await.ok());
             }
             let hashes: BTreeMap<_, _> = states.iter().map(|state| (state.applied, &state.hash)).collect();
             for state in &states {
@@ -315,7 +316,12 @@ pub(crate) async fn replicas_are_equal(nodes: &[Node]) {
 /// Waits until every group has a leader.
 pub(crate) async fn until_led(node: &Node) {
     eventually_async("every group has a leader", || async {
-        node.admin().groups().await.iter().all(|group| group.leader.is_some())
+        node.admin()
+            .overview
+            .groups()
+            .await
+            .iter()
+            .all(|group| group.leader.is_some())
     })
     .await;
 }

@@ -37,7 +37,11 @@ async fn filled_node() -> (Place, Node) {
 }
 
 fn work_of(node: &Node, kind: &str) -> Option<WorkSummary> {
-    node.admin().own_work().into_iter().find(|work| work.kind == kind)
+    node.admin()
+        .work
+        .of_this_node()
+        .into_iter()
+        .find(|work| work.kind == kind)
 }
 
 /// Returns the first summary in which this step of a group is partly done. Work pauses after each part, for longer than this
@@ -78,7 +82,7 @@ fn assert_covers_both_stores(work: &WorkSummary) {
 async fn requested_scrub_shows_progress() {
     let (_place, node) = filled_node().await;
     let admin = node.admin();
-    let (work, _) = tokio::join!(partly_done(&node, "scrub", "verifying"), admin.start_scrub());
+    let (work, _) = tokio::join!(partly_done(&node, "scrub", "verifying"), admin.jobs.start_scrub());
     assert_covers_both_stores(&work);
 }
 
@@ -97,7 +101,7 @@ async fn periodic_scrub_shows_progress() {
 async fn erasure_shows_progress() {
     let (_place, node) = filled_node().await;
     let admin = node.admin();
-    let (work, begun) = tokio::join!(partly_done(&node, "erasure", "rewriting"), admin.erase(None));
+    let (work, begun) = tokio::join!(partly_done(&node, "erasure", "rewriting"), admin.jobs.erase(None));
     assert_ne!(begun.state, "failed");
     assert!(work.total_bytes >= DATA_BYTES * 3 / 4, "{work:?}");
     until_ended(&node, "erasure").await;
@@ -107,7 +111,7 @@ async fn erasure_shows_progress() {
 async fn split_shows_progress() {
     let (_place, node) = filled_node().await;
     let admin = node.admin();
-    let request = eventually_async("the split is accepted", || admin.split(1));
+    let request = eventually_async("the split is accepted", || admin.splits.split(1));
     let (work, _) = tokio::join!(partly_done(&node, "split", "copying"), request);
     assert_eq!(work.entries[0].group, Some(1));
     assert!(
@@ -121,11 +125,11 @@ async fn split_shows_progress() {
 async fn backups_and_points_show_on_every_node_until_their_download_ends() {
     let (_places, nodes) = three().await;
     fill(&nodes[0]).await;
-    let sender = nodes[0].admin().status().await.answered_by;
-    let shown_elsewhere = async || nodes[1].admin().status().await.work;
+    let sender = nodes[0].admin().overview.status().await.answered_by;
+    let shown_elsewhere = async || nodes[1].admin().overview.status().await.work;
 
     // Nobody reads these downloads, so they stand still after their first chunks.
-    let mut file = Box::pin(nodes[0].admin().backup(2).await.unwrap());
+    let mut file = Box::pin(nodes[0].admin().backups.backup(2).await.unwrap());
     file.next().await.unwrap().unwrap();
     partly_done(&nodes[0], "backup", "sending").await;
     let work = eventually_async("another node shows it", || async { shown_elsewhere().await.pop() }).await;
@@ -135,7 +139,7 @@ async fn backups_and_points_show_on_every_node_until_their_download_ends() {
     drop(file);
     eventually_async("it has ended", || async { shown_elsewhere().await.is_empty() }).await;
 
-    let view = nodes[0].admin().point_view(3).await.unwrap();
+    let view = nodes[0].admin().backups.point_view(3).await.unwrap();
     let mut catalog = pin!(view.catalog());
     let work = eventually_async("the point shows", || async { work_of(&nodes[0], "backup") }).await;
     assert_eq!(work.entries[0].group, Some(3));

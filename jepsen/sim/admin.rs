@@ -46,27 +46,27 @@ async fn execute(node: &Node, request: Request<Incoming>) -> Result<Value, Admin
     let (admin, (head, body)) = (node.admin(), request.into_parts());
     match (head.method, head.uri.path()) {
         (Method::GET, "/readyz") => {
-            if let Some(reason) = admin.why_not_ready() {
+            if let Some(reason) = admin.local.why_not_ready() {
                 return Err(AdminError::Impossible(reason));
             }
         }
         (Method::GET, "/v1/policies") => {
-            let policies: Value = admin.policies().await?.iter().map(render).collect();
+            let policies: Value = admin.policies.list().await?.iter().map(render).collect();
             return Ok(json!({ "policies": policies }));
         }
         (Method::GET, "/v1/usage") => {
             let prefix = head.uri.query().unwrap_or_default().trim_start_matches("prefix=");
-            let total = admin.usage(prefix, 0).await?.total;
-            let quota = admin.quota(prefix).await.map(|quota| quota.used);
+            let total = admin.policies.usage(prefix, 0).await?.total;
+            let quota = admin.policies.quota(prefix).await.map(|quota| quota.used);
             let quota = quota.map(|used| json!({ "used_bytes": used.bytes, "used_streams": used.streams }));
             return Ok(json!({ "bytes": total.bytes, "streams": total.streams, "quota": quota }));
         }
         (Method::POST, "/v1/policies") => {
             let mut policy = PolicyState::from(parse(body).await?);
             policy.each_child = weir_cluster::parent_of_pattern(&policy.policy.prefix).is_some();
-            admin.set_policy(&policy).await?;
+            admin.policies.set(&policy).await?;
         }
-        (Method::POST, "/v1/policies/delete") => admin.delete_policy(&parse(body).await?.prefix).await?,
+        (Method::POST, "/v1/policies/delete") => admin.policies.delete(&parse(body).await?.prefix).await?,
         (_, path) => return Err(AdminError::Unknown(path.to_owned())),
     }
     Ok(Value::Null)

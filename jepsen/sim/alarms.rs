@@ -142,7 +142,12 @@ impl Alarms {
             return Err(violated(INVARIANT, line));
         }
         for machine in machines {
-            let Some(report) = machine.node.borrow().as_ref().map(|node| node.admin().repair_report()) else {
+            let Some(report) = machine
+                .node
+                .borrow()
+                .as_ref()
+                .map(|node| node.admin().local.repair_report())
+            else {
                 continue;
             };
             let is_damaged = self.damaged.contains(&machine.number);

@@ -244,7 +244,7 @@ async fn close(node: &Node) -> String {
 /// Runs within the process, as a node judges itself by the clock of its runtime.
 async fn probe_readiness(machine: &Machine, node: &Node) {
     loop {
-        machine.why_not_ready.replace(node.admin().why_not_ready());
+        machine.why_not_ready.replace(node.admin().local.why_not_ready());
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }
@@ -256,19 +256,19 @@ async fn run_commands(machine: &Machine, node: &Node) {
         let order = machine.order.borrow_mut().take();
         match order {
             Some(Order::Lead(group, to)) => {
-                let told = node.admin().transfer(group, to).await;
+                let told = node.admin().leaders.transfer(group, to).await;
                 trace::line(&format!("n{to} is to lead group {group}: {told:?}"));
             }
             Some(Order::Raise) => {
-                let told = node.admin().upgrade().await;
+                let told = node.admin().control.upgrade().await;
                 trace::line(&format!("the cluster version is to rise: {told:?}"));
             }
             Some(Order::Recall(recalls)) => {
-                let told = node.admin().set_recalls(recalls).await;
+                let told = node.admin().tier.set_recalls(recalls).await;
                 trace::line(&format!("the cold tier is to recall ({recalls}): {told:?}"));
             }
             Some(Order::CancelSplits) => {
-                let told = node.admin().cancel_splits().await;
+                let told = node.admin().splits.cancel_splits().await;
                 trace::line(&format!("splits are cancelled: {told:?}"));
             }
             Some(Order::HoldRouting(time_ms)) => node.probe().hold_routing(Duration::from_millis(time_ms)),

@@ -41,9 +41,9 @@ pub type Goal = Rc<Cell<u64>>;
 pub(crate) async fn operate(goal: &Goal, node: &Node) {
     while goal.get() > 0 {
         tokio::time::sleep(PAUSE).await;
-        let recorded = node.admin().states().borrow().splits().goal;
+        let recorded = node.admin().control.states().borrow().splits().goal;
         if recorded < goal.get() {
-            let told = node.admin().split_to(goal.get()).await;
+            let told = node.admin().splits.split_to(goal.get()).await;
             trace::line(&format!("the cluster is to have {} groups: {told:?}", goal.get()));
         }
     }

@@ -186,7 +186,7 @@ impl Logins {
 
     /// Keeps the simple tokens up to date with the cluster's.
     async fn follow_tokens(&self, node: &Admin) {
-        let mut states = node.states();
+        let mut states = node.control.states();
         self.update_tokens(node);
         while states.changed().await.is_ok() {
             self.update_tokens(node);
@@ -194,7 +194,7 @@ impl Logins {
     }
 
     fn update_tokens(&self, node: &Admin) {
-        let state = Arc::clone(&node.states().borrow());
+        let state = Arc::clone(&node.control.states().borrow());
         let before = self.tokens_from.lock().replace(Arc::clone(&state));
         let has_changed =
             before.is_none_or(|before| !Arc::ptr_eq(&before, &state) && before.tokens() != state.tokens());
@@ -216,11 +216,11 @@ impl Logins {
         loop {
             // The lease counts from the request, since the process may be paused before it sees the response.
             let requested_at = Instant::now();
-            if node.confirm_state().await {
+            if node.control.confirm_state().await {
                 self.update_tokens(node);
                 lease.renew(requested_at + *term);
             } else {
-                lease.expect_renewal(!node.node_health().is_out_of_contact());
+                lease.expect_renewal(!node.local.node_health().is_out_of_contact());
             }
             sleep_until(requested_at + MAX_RENEWAL_PAUSE.min(*term / RENEWALS_PER_LEASE)).await;
         }

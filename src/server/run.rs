@@ -190,7 +190,7 @@ async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Send
             return Ok(());
         }
     };
-    if config.is_standalone(mode) && exposure::has_remote_peers(&node.admin().nodes()) {
+    if config.is_standalone(mode) && exposure::has_remote_peers(&node.admin().overview.nodes()) {
         let _ = timeout(CLOSE_TIMEOUT, node.close()).await;
         return Err(config.missing_peer_advertise(&ports.bound).into());
     }
@@ -381,7 +381,7 @@ impl<'a> Process<'a> {
     fn attach(&self, node: &Node) {
         let config = self.config;
         node.configure_repairs(config.repairs());
-        config.warn_of_ignored_groups(node.admin().states().borrow().first_groups());
+        config.warn_of_ignored_groups(node.admin().control.states().borrow().first_groups());
         self.readiness.opened(node.admin());
         Supervisor::default().spawn("history", (node.admin(), self.metrics.clone()), admin::history::sample);
         if let Some(logins) = &self.logins {
@@ -511,7 +511,7 @@ fn take_data_dir(config: &Config) -> Result<Option<DataDir>, DataDirError> {
 /// Waits until the node can respond to requests.
 async fn wait_until_ready(node: &Node, logins: Option<&Logins>) {
     let admin = node.admin();
-    while !admin.is_ready() {
+    while !admin.local.is_ready() {
         sleep(READY_POLL_INTERVAL).await;
     }
     if let Some(logins) = logins {

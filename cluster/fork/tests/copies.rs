@@ -13,14 +13,14 @@ use crate::backup::{Manifest, Provenance, Restore, group_file, verify_group};
 
 async fn copy(world: &World, backup: &Path, number: u64) {
     let group = world.streams().router.groups()[usize::try_from(number).unwrap()].id();
-    let pieces = world.node.admin().backup(group).await.unwrap();
+    let pieces = world.node.admin().backups.backup(group).await.unwrap();
     let pieces: Vec<Bytes> = pieces.try_collect().await.unwrap();
     std::fs::write(group_file(backup, group), pieces.concat()).unwrap();
 }
 
 /// A new cluster from the copies, and the forks that it lacks.
 async fn restored(world: &World, backup: &Path) -> (World, BTreeSet<StreamName>) {
-    let cluster = world.node.admin().status().await.cluster;
+    let cluster = world.node.admin().overview.status().await.cluster;
     let files = (1..=GROUPS).map(|group| verify_group(backup, &cluster, group, |_| {}).unwrap());
     let manifest = Manifest {
         groups: files.collect(),

@@ -88,13 +88,14 @@ impl Replica<'_> {
     /// How many repairs its process has made.
     pub(crate) fn repairs(&self) -> u64 {
         let node = self.machine.node.borrow();
-        node.as_ref().map_or(0, |node| node.admin().repair_report().repaired)
+        node.as_ref()
+            .map_or(0, |node| node.admin().local.repair_report().repaired)
     }
 
     /// Whether its node reports it as damaged. `alarms` checks that this has a reason.
     pub(crate) fn is_damaged(&self) -> bool {
         let node = self.machine.node.borrow();
-        let mut problems = node.iter().flat_map(|node| node.admin().repair_report().problems);
+        let mut problems = node.iter().flat_map(|node| node.admin().local.repair_report().problems);
         problems.any(|problem| problem.group == self.view.group && problem.kind == "damaged")
     }
 

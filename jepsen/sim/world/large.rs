@@ -242,7 +242,7 @@ impl World {
             let from = leader.node as usize;
             for to in (1..=self.machines.len()).filter(|node| ![from, except].contains(node)) {
                 let Some(id) = node_id(&state, to) else { continue };
-                let job = self.command(from, async move |admin| admin.transfer(group, id.0).await);
+                let job = self.command(from, async move |admin| admin.leaders.transfer(group, id.0).await);
                 let told = self.finish("a transfer of leadership ends", job)?;
                 trace::line(&format!("n{to} is to lead group {group}: {told:?}"));
                 if matches!(told, Some(Ok(()))) {
@@ -259,7 +259,7 @@ impl World {
     fn split_once(&mut self, node: usize) -> Checked {
         let groups = self.groups() + 1;
         self.insist("a split is accepted", |world| {
-            let job = world.command(node, async move |admin| admin.split_to(groups).await);
+            let job = world.command(node, async move |admin| admin.splits.split_to(groups).await);
             let told = world.finish("a request for a split ends", job)?;
             trace::line(&format!("the cluster is to have {groups} groups: {told:?}"));
             Ok(matches!(told, Some(Ok(_))))
@@ -286,7 +286,7 @@ impl World {
 
     /// Without an `id`, begins an erasure.
     fn poll_erasure(&mut self, node: usize, id: Option<u64>) -> Result<Erasure, Violation> {
-        let job = self.command(node, async move |admin| admin.erase(id).await);
+        let job = self.command(node, async move |admin| admin.jobs.erase(id).await);
         let progress = self.finish("an erasure shows its progress", job)?;
         trace::line(&format!("{progress:?}"));
         progress.ok_or_else(|| violated("an erasure begins", "its node has ended".to_owned()))

@@ -63,7 +63,7 @@ impl World {
     pub(super) fn await_settled(&mut self, nodes: &[usize]) -> Checked {
         let end_ms = self.now_ms + SETTLE_LIMIT_MS;
         loop {
-            let job = self.command(nodes[0], async |admin| admin.status().await);
+            let job = self.command(nodes[0], async |admin| admin.overview.status().await);
             let status = self.finish("the status is shown", job)?;
             if status.as_ref().is_some_and(|status| status.settled) {
                 return Ok(());

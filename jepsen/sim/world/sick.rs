@@ -46,7 +46,7 @@ impl World {
     fn are_all_ready(&self) -> bool {
         self.machines.iter().all(|machine| {
             let node = machine.node.borrow();
-            node.as_ref().is_some_and(|node| node.admin().is_ready())
+            node.as_ref().is_some_and(|node| node.admin().local.is_ready())
         })
     }
 

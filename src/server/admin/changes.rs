@@ -30,8 +30,8 @@ pub(super) fn add_to(router: &mut Routes) {
 
 async fn transfer(call: Call<routes::TransferLeadership>, request: Transfer) -> Result<TransferBegun, Problem> {
     let group = call.id()?;
-    call.node()?.transfer(group, request.node).await?;
-    let pinned = call.node()?.pinned_leader(group) == Some(request.node);
+    call.node()?.leaders.transfer(group, request.node).await?;
+    let pinned = call.node()?.leaders.pinned_leader(group) == Some(request.node);
     Ok(TransferBegun {
         group,
         node: request.node,
@@ -55,7 +55,7 @@ async fn move_replica(call: Call<routes::MoveReplica>, request: MoveReplica) -> 
         from: from.map(ReplicaId),
         to: request.to_node.map(NodeId),
     };
-    let outcome = call.node()?.execute(command).await?;
+    let outcome = call.node()?.control.execute(command).await?;
     Ok(MoveBegun {
         group,
         from_replica: from,
@@ -67,7 +67,7 @@ async fn move_replica(call: Call<routes::MoveReplica>, request: MoveReplica) -> 
 
 async fn replica_on(admin: &weir_cluster::Admin, group: u64, node: u64) -> Result<u64, Problem> {
     let unknown = |text: String| Problem::new(Code::Unknown, text);
-    let groups = admin.groups().await;
+    let groups = admin.overview.groups().await;
     let status = groups.iter().find(|status| status.id == group);
     let status = status.ok_or_else(|| unknown(format!("there is no group {group}")))?;
     let replica = status.replicas.iter().find(|replica| replica.node == node);
@@ -76,48 +76,48 @@ async fn replica_on(admin: &weir_cluster::Admin, group: u64, node: u64) -> Resul
 }
 
 async fn upgrade(call: Call<routes::UpgradeCluster>, _: NoArguments) -> Result<Upgraded, Problem> {
-    let cluster_version = call.node()?.upgrade().await?;
+    let cluster_version = call.node()?.control.upgrade().await?;
     Ok(Upgraded { cluster_version })
 }
 
 async fn set_auth(call: Call<routes::SetAuth>, request: SetAuth) -> Result<SetAuth, Problem> {
-    call.node()?.set_auth_optional(!request.required).await?;
+    call.node()?.settings.set_auth_optional(!request.required).await?;
     Ok(request)
 }
 
 async fn scrub(call: Call<routes::StartScrub>, _: NoArguments) -> Result<Scrub, Problem> {
-    let nodes = call.node()?.start_scrub().await;
+    let nodes = call.node()?.jobs.start_scrub().await;
     Ok(Scrub { nodes })
 }
 
 async fn erase(call: Call<routes::Erase>, request: Erase) -> Result<Erasure, Problem> {
-    Ok(call.node()?.erase(request.id).await)
+    Ok(call.node()?.jobs.erase(request.id).await)
 }
 
 async fn split(call: Call<routes::SplitGroup>, _: NoArguments) -> Result<SplitAccepted, Problem> {
-    let version = call.node()?.split(call.id()?).await?;
+    let version = call.node()?.splits.split(call.id()?).await?;
     Ok(SplitAccepted { version })
 }
 
 async fn split_to(call: Call<routes::SplitGroups>, request: SplitTo) -> Result<SplitAccepted, Problem> {
-    let version = call.node()?.split_to(request.groups).await?;
+    let version = call.node()?.splits.split_to(request.groups).await?;
     Ok(SplitAccepted { version })
 }
 
 async fn cancel_splits(call: Call<routes::CancelSplits>, _: NoArguments) -> Result<SplitAccepted, Problem> {
-    let version = call.node()?.cancel_splits().await?;
+    let version = call.node()?.splits.cancel_splits().await?;
     Ok(SplitAccepted { version })
 }
 
 async fn cordon(call: Call<routes::CordonNode>, _: NoArguments) -> Result<NodeChanged, Problem> {
     let id = call.id()?;
-    let version = call.node()?.cordon(id).await?;
+    let version = call.node()?.leaders.cordon(id).await?;
     Ok(NodeChanged { node: id, version })
 }
 
 async fn uncordon(call: Call<routes::UncordonNode>, _: NoArguments) -> Result<NodeChanged, Problem> {
     let id = call.id()?;
-    let version = call.node()?.uncordon(id).await?;
+    let version = call.node()?.leaders.uncordon(id).await?;
     Ok(NodeChanged { node: id, version })
 }
 
@@ -135,7 +135,7 @@ async fn remove(call: Call<routes::RemoveNode>, _: NoArguments) -> Result<NodeCh
 
 async fn change_node(call: Call<impl Route>, command: fn(NodeId) -> Command) -> Result<NodeChanged, Problem> {
     let id = call.id()?;
-    let version = call.node()?.execute(command(NodeId(id))).await?.version;
+    let version = call.node()?.control.execute(command(NodeId(id))).await?.version;
     Ok(NodeChanged { node: id, version })
 }
 
@@ -145,7 +145,7 @@ async fn replace(call: Call<routes::ReplaceNode>, request: Replace) -> Result<Re
         old: NodeId(id),
         new: NodeId(request.with),
     };
-    let outcome = call.node()?.execute(command).await?;
+    let outcome = call.node()?.control.execute(command).await?;
     let groups: Vec<u64> = outcome.reply.iter().map(|group| group.0).collect();
     Ok(Replacement {
         node: id,

@@ -22,9 +22,12 @@ pub(super) fn add_to(router: &mut Routes) {
 async fn status(call: Call<routes::GetCluster>, _: ()) -> Result<Status, Problem> {
     let node = call.node()?;
     credentials::publish_warnings(node, &call.admin.metrics.render_recorded().await);
-    let sizes = node.group_sizes().await;
-    let (mut status, published_warnings, refused) =
-        tokio::join!(node.status(), node.published_warnings(), refusals::gather(node));
+    let sizes = node.policies.group_sizes().await;
+    let (mut status, published_warnings, refused) = tokio::join!(
+        node.overview.status(),
+        node.samples.published_warnings(),
+        refusals::gather(node)
+    );
     status.warnings.extend(published_warnings);
     let group_sizes = sizes.into_iter().map(|(group, size)| GroupSize {
         group,
@@ -41,15 +44,15 @@ async fn status(call: Call<routes::GetCluster>, _: ()) -> Result<Status, Problem
 async fn nodes(call: Call<routes::ListNodes>, _: ()) -> Result<Nodes, Problem> {
     let node = call.node()?;
     Ok(Nodes {
-        nodes: node.nodes(),
-        health: node.health(),
+        nodes: node.overview.nodes(),
+        health: node.overview.health(),
     })
 }
 
 async fn groups(call: Call<routes::ListGroups>, _: ()) -> Result<Groups, Problem> {
     let node = call.node()?;
-    let sizes = node.group_sizes().await;
-    let mut groups = node.groups().await;
+    let sizes = node.policies.group_sizes().await;
+    let mut groups = node.overview.groups().await;
     for group in &mut groups {
         let size = sizes.get(&group.id);
         group.streams = size.map(|size| size.streams);
@@ -61,16 +64,16 @@ async fn groups(call: Call<routes::ListGroups>, _: ()) -> Result<Groups, Problem
 async fn splits(call: Call<routes::GetSplits>, _: ()) -> Result<Splits, Problem> {
     let node = call.node()?;
     // Another node may just have accepted a request. Without a majority, the last known state is shown.
-    node.confirm_state().await;
-    Ok(node.splits().await)
+    node.control.confirm_state().await;
+    Ok(node.splits.status().await)
 }
 
 async fn scrub_progress(call: Call<routes::GetScrub>, _: ()) -> Result<Scrub, Problem> {
-    let nodes = call.node()?.scrub_progress().await;
+    let nodes = call.node()?.jobs.scrub_progress().await;
     Ok(Scrub { nodes })
 }
 
 async fn hash(call: Call<routes::GetGroupHash>, _: ()) -> Result<ReplicaHash, Problem> {
     let group = call.id()?;
-    Ok(call.node()?.state_hash(group).await?)
+    Ok(call.node()?.local.state_hash(group).await?)
 }

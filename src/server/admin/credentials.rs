@@ -20,7 +20,7 @@ const WARNINGS: [(&str, &str); 4] = [
 
 /// Publishes this node's warnings for the status of all nodes. `metrics` is in Prometheus' text format.
 pub(super) fn publish_warnings(node: &weir_cluster::Admin, metrics: &str) {
-    node.publish_warnings(&warnings(metrics));
+    node.samples.publish_warnings(&warnings(metrics));
 }
 
 fn warnings(metrics: &str) -> Vec<String> {

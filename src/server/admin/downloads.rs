@@ -60,7 +60,7 @@ async fn plan_survivors(
     call: Call<routes::PlanSurvivorBackup>,
     request: PlanSurvivors,
 ) -> Result<SurvivorsPlan, Problem> {
-    let mut plan = call.node()?.plan_survivors_backup(request.prefer).await?;
+    let mut plan = call.node()?.backups.plan_survivors_backup(request.prefer).await?;
     // Links are signed with the tokens' hashes, so these require authentication.
     if call.parts.extensions.get::<Login>().is_none() {
         plan.tokens.clear();
@@ -70,7 +70,7 @@ async fn plan_survivors(
 
 async fn full_file(State(admin): State<Admin>, Path(group): Path<String>) -> Result<Response, Problem> {
     let group = number("group", &group)?;
-    let file = admin.node()?.backup(group).await?;
+    let file = admin.node()?.backups.backup(group).await?;
     Ok((HEADERS, Body::from_stream(file)).into_response())
 }
 
@@ -81,16 +81,16 @@ async fn begin(call: Call<routes::BeginDownload>, request: Begin) -> Result<Down
     if let Some(source) = request.survivor {
         let source = serde_json::from_value(source);
         let source = source.map_err(|error| Problem::new(Code::InvalidRequest, error.to_string()))?;
-        let (file, applied) = call.node()?.backup_survivor(group, source).await?;
+        let (file, applied) = call.node()?.backups.backup_survivor(group, source).await?;
         begun.applied = Some(applied);
         begun.download = downloads.begin(group, file);
     } else if let Some(BeginPoint { after }) = request.point {
-        let view = call.node()?.point_view(group).await?;
+        let view = call.node()?.backups.point_view(group).await?;
         begun.history = Some(view.history());
         begun.continues = Some(after.is_none_or(|after| view.continues(after)));
         begun.download = downloads.begin_with(group, view.catalog(), Some(view));
     } else {
-        begun.download = downloads.begin(group, call.node()?.backup(group).await?);
+        begun.download = downloads.begin(group, call.node()?.backups.backup(group).await?);
     }
     Ok(begun)
 }

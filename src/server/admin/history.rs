@@ -136,19 +136,20 @@ fn quantile(times: &BTreeMap<u64, u64>, part: f64) -> Option<f64> {
 pub(crate) async fn sample((node, metrics): (weir_cluster::Admin, Metrics)) {
     let mut before = Sample::default();
     loop {
-        let wait_ms = INTERVAL_MS - node.time_of_day_ms() % INTERVAL_MS;
+        let wait_ms = INTERVAL_MS - node.samples.time_of_day_ms() % INTERVAL_MS;
         tokio::time::sleep(Duration::from_millis(wait_ms)).await;
         let recorded = metrics.render_recorded().await;
         credentials::publish_warnings(&node, &recorded);
         let totals = Sample::parse(&recorded);
-        let report = node.report();
+        let report = node.local.report();
         let mut sample = totals.clone().combine(&before, u64::saturating_sub);
         sample.bytes = [
             report.stores.live_bytes + report.stores.reusable_bytes,
             report.journal.disk_bytes,
         ];
-        let at = (node.time_of_day_ms() + INTERVAL_MS / 2) / INTERVAL_MS * INTERVAL_MS;
-        node.record_sample(at, serde_json::to_vec(&sample).unwrap_or_default().into(), MAX_SAMPLES);
+        let at = (node.samples.time_of_day_ms() + INTERVAL_MS / 2) / INTERVAL_MS * INTERVAL_MS;
+        node.samples
+            .record_sample(at, serde_json::to_vec(&sample).unwrap_or_default().into(), MAX_SAMPLES);
         before = totals;
         // A timer may fire just before the time of day has reached the multiple.
         tokio::time::sleep(Duration::from_millis(SETTLED_MS)).await;
@@ -171,8 +172,8 @@ async fn history(call: Call<routes::GetHistory>, _: Parsed<HistoryQuery>) -> Res
     })?;
     let node = call.node()?;
     let mut sums = BTreeMap::<u64, (Sample, usize)>::new();
-    let settled = node.time_of_day_ms().saturating_sub(SETTLED_MS);
-    let samples_by_node = node.samples(after.saturating_mul(1000)).await;
+    let settled = node.samples.time_of_day_ms().saturating_sub(SETTLED_MS);
+    let samples_by_node = node.samples.gather(after.saturating_mul(1000)).await;
     let samples = samples_by_node.values().flatten().flatten();
     for (at, value) in samples.filter(|(at, _)| *at <= settled) {
         let (sum, nodes) = sums.entry(*at).or_default();

@@ -11,7 +11,7 @@ pub(super) fn add_to(router: &mut Routes) {
 }
 
 async fn rotate(call: Call<routes::RotateSigningKey>, _: NoArguments) -> Result<NextKey, Problem> {
-    let weir_cluster::NextKey { id, signs_in_ms } = call.node()?.rotate_signing_key().await?;
+    let weir_cluster::NextKey { id, signs_in_ms } = call.node()?.subscriptions.rotate_signing_key().await?;
     tracing::info!(key = id, signs_in_ms, "published a new webhook signing key");
     Ok(NextKey {
         next_key: id,

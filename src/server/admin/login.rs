@@ -29,7 +29,7 @@ pub(super) async fn require_cluster_auth(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    match readiness.node().and_then(weir_cluster::Admin::auth_refusal) {
+    match readiness.node().and_then(|node| node.settings.auth_refusal()) {
         Some(reason) if routing::permission(&request) != Permission::Probe => {
             Err(Problem::new(Code::Unavailable, reason))
         }

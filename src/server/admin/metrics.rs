@@ -35,13 +35,13 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
     let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
     lines.gauge("weir_tasks", "Asynchronous tasks that have not ended.", tasks as u64);
     if let Some(node) = admin.readiness.node() {
-        lines.report(&node.report());
-        let health = node.node_health();
+        lines.report(&node.local.report());
+        let health = node.local.node_health();
         lines.node_status(&health.status, health.cause.as_deref());
-        let progress = node.progress();
+        let progress = node.local.progress();
         lines.delays(progress.unfinished_sync, progress.scheduling_delay);
         lines.round_trips(&progress.round_trips);
-        let mut repairs = node.repair_report();
+        let mut repairs = node.local.repair_report();
         if administrator.is_none() {
             // Any token may read the metrics, but not other tenants' stream names.
             for problem in &mut repairs.problems {
@@ -49,12 +49,12 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
             }
         }
         lines.repairs(&repairs);
-        lines.work(&node.own_work());
-        let state = node.states().borrow().clone();
-        lines.object_storage(node.own_tier().as_ref(), state.backed_up_at());
+        lines.work(&node.work.of_this_node());
+        let state = node.control.states().borrow().clone();
+        lines.object_storage(node.tier.own_tier().as_ref(), state.backed_up_at());
         lines.backup_points(&state);
-        lines.splits(&state, node.is_splitting(&state));
-        lines.history(&state, node.differing_settings().keys());
+        lines.splits(&state, node.splits.is_splitting(&state));
+        lines.history(&state, node.settings.differing_settings().keys());
     }
     (headers, lines.0).into_response()
 }

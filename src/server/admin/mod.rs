@@ -95,13 +95,13 @@ impl Readiness {
     pub(crate) fn set(&self, phase: Phase) {
         self.phase.store(phase as u8, Ordering::Release);
         if let Some(node) = self.node() {
-            node.set_client_port_open(phase == Phase::Ready);
+            node.local.set_client_port_open(phase == Phase::Ready);
         }
     }
 
     /// Makes the node available.
     pub(crate) fn opened(&self, node: weir_cluster::Admin) {
-        node.set_client_port_open(false);
+        node.local.set_client_port_open(false);
         // Only called once.
         let _ = self.node.set(node);
     }
@@ -144,7 +144,7 @@ impl Admin {
     /// Whether this node should receive requests.
     fn is_ready(&self) -> bool {
         let node = self.readiness.node();
-        self.readiness.phase() == Phase::Ready && node.is_some_and(|node| node.is_ready())
+        self.readiness.phase() == Phase::Ready && node.is_some_and(|node| node.local.is_ready())
     }
 }
 
@@ -222,7 +222,7 @@ async fn livez() -> Response {
 /// Whether this node should receive requests.
 async fn readyz(State(admin): State<Admin>) -> Response {
     match (admin.readiness.phase(), admin.readiness.node()) {
-        (Phase::Ready, Some(node)) => match node.why_not_ready() {
+        (Phase::Ready, Some(node)) => match node.local.why_not_ready() {
             None => text(StatusCode::OK, "ready\n"),
             Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },

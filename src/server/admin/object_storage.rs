@@ -35,12 +35,12 @@ pub(super) fn add_to(router: &mut Routes) {
 }
 
 async fn recall(call: Call<routes::RecallTier>, _: NoArguments) -> Result<TierMode, Problem> {
-    call.node()?.set_recalls(true).await?;
+    call.node()?.tier.set_recalls(true).await?;
     Ok(TierMode { recalls: true })
 }
 
 async fn resume(call: Call<routes::ResumeTier>, _: NoArguments) -> Result<TierMode, Problem> {
-    call.node()?.set_recalls(false).await?;
+    call.node()?.tier.set_recalls(false).await?;
     Ok(TierMode { recalls: false })
 }
 
@@ -48,35 +48,36 @@ async fn record_backup(call: Call<routes::RecordBackup>, request: RecordBackup) 
     let node = call.node()?;
     match request.point {
         Some(point) => {
-            node.record_point(point.interval_seconds, point.full_due_in_seconds)
+            node.backups
+                .record_point(point.interval_seconds, point.full_due_in_seconds)
                 .await?
         }
-        None => node.record_backup().await?,
+        None => node.backups.record_backup().await?,
     }
     Ok(Empty {})
 }
 
 async fn relocate(call: Call<routes::RelocateTier>, _: NoArguments) -> Result<TierLocation, Problem> {
-    let url = call.node()?.relocate_tier().await?;
+    let url = call.node()?.tier.relocate_tier().await?;
     Ok(TierLocation { url })
 }
 
 async fn claim(call: Call<routes::ClaimTier>, _: NoArguments) -> Result<Empty, Problem> {
-    call.node()?.claim_tier().await?;
+    call.node()?.tier.claim_tier().await?;
     Ok(Empty {})
 }
 
 async fn check(call: Call<routes::CheckGroupTier>, _: NoArguments) -> Result<TierCheck, Problem> {
-    Ok(call.node()?.check_tier(call.id()?).await?)
+    Ok(call.node()?.tier.check_tier(call.id()?).await?)
 }
 
 async fn sweep(call: Call<routes::SweepGroupTier>, _: NoArguments) -> Result<Empty, Problem> {
-    call.node()?.sweep_tier(call.id()?).await?;
+    call.node()?.tier.sweep_tier(call.id()?).await?;
     Ok(Empty {})
 }
 
 async fn prune(call: Call<routes::PruneGroupTier>, _: NoArguments) -> Result<TierPruned, Problem> {
-    let deleted = call.node()?.prune_tier(call.id()?).await?;
+    let deleted = call.node()?.tier.prune_tier(call.id()?).await?;
     Ok(TierPruned {
         deleted_objects: deleted,
     })
@@ -86,12 +87,12 @@ async fn lost_streams(call: Call<routes::ListLostStreams>, query: Parsed<AfterSt
     let AfterStream { after } = query?;
     let after = after.as_deref().map(StreamName::new).transpose();
     let after = after.map_err(|error| Problem::new(Code::InvalidRequest, format!("after: {error}")))?;
-    Ok(call.node()?.lost_streams(call.id()?, after).await?)
+    Ok(call.node()?.tier.lost_streams(call.id()?, after).await?)
 }
 
 async fn lost_blocks(call: Call<routes::ListLostBlocks>, query: Parsed<AfterBlock>) -> Result<LostBlocks, Problem> {
     let AfterBlock { stream_id, end } = query?;
-    let blocks = call.node()?.lost_blocks(call.id()?, (stream_id, end)).await?;
+    let blocks = call.node()?.tier.lost_blocks(call.id()?, (stream_id, end)).await?;
     Ok(LostBlocks { blocks })
 }
 
@@ -104,7 +105,12 @@ async fn restore_blocks(call: Call<routes::RestoreBlocks>, body: Option<Body>) -
     let body = body.ok_or_else(invalid)?;
     let blocks = timeout(BLOCKS_TIMEOUT, to_bytes(body, MAX_BLOCKS_BYTES)).await;
     let blocks = blocks.ok().and_then(Result::ok).ok_or_else(invalid)?;
-    let restored = call.node()?.restore_blocks(group, blocks).await?.ok_or_else(invalid)?;
+    let restored = call
+        .node()?
+        .tier
+        .restore_blocks(group, blocks)
+        .await?
+        .ok_or_else(invalid)?;
     Ok(BlocksRestored {
         restored_bytes: restored,
     })

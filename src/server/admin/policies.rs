@@ -17,7 +17,7 @@ pub(super) fn add_to(router: &mut Routes) {
 }
 
 async fn list(call: Call<routes::ListPolicies>, _: ()) -> Result<Policies, Problem> {
-    let policies = call.node()?.policies().await?.iter().map(render).collect();
+    let policies = call.node()?.policies.list().await?.iter().map(render).collect();
     Ok(Policies { policies })
 }
 
@@ -87,14 +87,14 @@ async fn set(call: Call<routes::SetPolicy>, request: Set) -> Result<PolicyChange
     if let Some(parent) = parent_of_pattern(&prefix.value) {
         // Earlier releases took the star for a name, and their policies keep that meaning.
         let is_literal = |state: &PolicyState| state.policy.prefix == prefix.value && !state.each_child;
-        let policies = call.node()?.policies().await?;
+        let policies = call.node()?.policies.list().await?;
         policy.each_child = !policies.iter().any(is_literal);
         if policy.each_child {
             literal = parse_prefix(parent)?;
         }
     }
     if let Some(advice) = &literal.advice
-        && call.node()?.usage(&literal.value, 1).await?.total.streams == 0
+        && call.node()?.policies.usage(&literal.value, 1).await?.total.streams == 0
     {
         if literal.value.contains('*') {
             let text = format!("{advice}. A policy takes * only as the last segment, as in 'users/*'");
@@ -105,7 +105,7 @@ async fn set(call: Call<routes::SetPolicy>, request: Set) -> Result<PolicyChange
     if request.dry_run {
         return preview(&call.admin, &prefix.value, Some(&policy)).await;
     }
-    call.node()?.set_policy(&policy).await?;
+    call.node()?.policies.set(&policy).await?;
     Ok(PolicyChange::Done {
         prefix: render_prefix(&prefix.value),
     })
@@ -115,7 +115,7 @@ async fn delete(call: Call<routes::DeletePolicy>, request: Delete) -> Result<Pol
     // Earlier releases stored `/v1/stream/x` as `v1/stream/x`. Deleting that must not remove the policy of `x`.
     let literal = request.prefix.strip_prefix('/').unwrap_or(&request.prefix);
     let literal = literal.strip_suffix('/').unwrap_or(literal);
-    let policies = call.node()?.policies().await?;
+    let policies = call.node()?.policies.list().await?;
     let has_literal_policy = !literal.is_empty() && policies.iter().any(|state| state.policy.prefix == literal);
     let prefix = if has_literal_policy {
         literal.to_owned()
@@ -125,7 +125,11 @@ async fn delete(call: Call<routes::DeletePolicy>, request: Delete) -> Result<Pol
     if request.dry_run {
         return preview(&call.admin, &prefix, None).await;
     }
-    call.node()?.delete_policy(&prefix).await.map_err(Problem::of_policy)?;
+    call.node()?
+        .policies
+        .delete(&prefix)
+        .await
+        .map_err(Problem::of_policy)?;
     Ok(PolicyChange::Done {
         prefix: render_prefix(&prefix),
     })
@@ -134,7 +138,8 @@ async fn delete(call: Call<routes::DeletePolicy>, request: Delete) -> Result<Pol
 async fn preview(admin: &Admin, prefix: &str, policy: Option<&PolicyState>) -> Result<PolicyChange, Problem> {
     let usage = admin
         .node()?
-        .preview_policy(prefix, policy, DEFAULT_LIMIT)
+        .policies
+        .preview(prefix, policy, DEFAULT_LIMIT)
         .await
         .map_err(Problem::of_policy)?;
     let mut document = usage::render(prefix, &usage, DEFAULT_LIMIT);

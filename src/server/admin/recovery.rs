@@ -19,13 +19,13 @@ pub(super) fn add_to(router: &mut Routes) {
 }
 
 async fn recover(call: Call<routes::RecoverCluster>, request: RecoveryRequest) -> Result<RecoveryPlan, Problem> {
-    Ok(call.node()?.recover(request).await?.into())
+    Ok(call.node()?.recovery.recover(request).await?.into())
 }
 
 async fn progress(call: Call<routes::GetRecovery>, _: ()) -> Result<RecoveryProgress, Problem> {
     let node = call.node()?;
     Ok(RecoveryProgress {
-        recovery: node.recovery_status(),
-        refusal: node.refusal().map(str::to_owned),
+        recovery: node.recovery.last(),
+        refusal: node.recovery.refusal().map(str::to_owned),
     })
 }

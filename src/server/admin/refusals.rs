@@ -17,7 +17,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 pub(crate) async fn publish((node, front_end): (weir_cluster::Admin, FrontEnd)) {
     loop {
         let refused = front_end.refused(SHOWN);
-        node.publish_refusals(serde_json::to_vec(&refused).unwrap_or_default().into());
+        node.samples
+            .publish_refusals(serde_json::to_vec(&refused).unwrap_or_default().into());
         if refused.is_empty() {
             front_end.next_refusal().await;
         } else {
@@ -30,7 +31,7 @@ pub(crate) async fn publish((node, front_end): (weir_cluster::Admin, FrontEnd)) 
 /// The most refused clients of all nodes that respond.
 pub(super) async fn gather(node: &weir_cluster::Admin) -> Vec<cluster::Refused> {
     let mut all = Vec::new();
-    for (node, report) in node.published_refusals().await {
+    for (node, report) in node.samples.published_refusals().await {
         let refused: Vec<Refused> = serde_json::from_slice(&report).unwrap_or_default();
         all.extend(refused.into_iter().map(|refused| cluster::Refused {
             node,

@@ -17,7 +17,7 @@ pub(super) fn add_to(router: &mut Routes) {
 }
 
 async fn list(State(admin): State<Admin>, uri: Uri) -> Result<Response, Problem> {
-    let subscriptions = admin.node()?.subscription_api();
+    let subscriptions = admin.node()?.subscriptions.api();
     let respond = |page| response(StatusCode::OK, &page);
     let listed = list_subscriptions(Client::node(), &*subscriptions, None, &uri, respond).await;
     listed.map_err(problem)

@@ -30,8 +30,8 @@ pub(super) fn add_to(router: &mut Routes) {
 async fn current_state(admin: &Admin) -> Result<Arc<MetaState>, Problem> {
     let node = admin.node()?;
     for _ in 0..CONFIRM_ATTEMPTS {
-        if node.confirm_state().await {
-            return Ok(node.states().borrow().clone());
+        if node.control.confirm_state().await {
+            return Ok(node.control.states().borrow().clone());
         }
     }
     let detail = "this node cannot confirm its tokens with a majority of the meta group";
@@ -121,7 +121,7 @@ async fn create(call: Call<routes::CreateToken>, request: Create) -> Result<Toke
         name: request.name.clone(),
         token,
     };
-    call.node()?.execute(command).await?;
+    call.node()?.control.execute(command).await?;
     tracing::info!(name = request.name, grants = ?grants.to_texts(), "token created");
     Ok(created)
 }
@@ -145,7 +145,7 @@ async fn limit(call: Call<routes::LimitToken>, request: tokens::OwnLimits) -> Re
     let mut token = state.tokens().get(&name).cloned().ok_or_else(Problem::unknown_token)?;
     token.grants = [grants_of(&token), stored_limits(request)].concat();
     let changed = render(&name, &token);
-    call.node()?.update_token(&name, token).await?;
+    call.node()?.control.update_token(&name, token).await?;
     tracing::info!(name, limits = ?stored_limits(request), "token's limits changed");
     Ok(changed)
 }
@@ -153,10 +153,10 @@ async fn limit(call: Call<routes::LimitToken>, request: tokens::OwnLimits) -> Re
 async fn revoke(call: Call<routes::RevokeToken>, _: NoArguments) -> Result<Revoked, Problem> {
     let node = call.node()?;
     let name = call.parameter.clone();
-    if !node.states().borrow().tokens().contains_key(&name) {
+    if !node.control.states().borrow().tokens().contains_key(&name) {
         return Err(Problem::unknown_token());
     }
-    node.execute(Command::RevokeToken(name.clone())).await?;
+    node.control.execute(Command::RevokeToken(name.clone())).await?;
     tracing::info!(name, "token revoked");
     Ok(Revoked { name })
 }

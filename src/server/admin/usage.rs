@@ -25,12 +25,12 @@ async fn usage(call: Call<routes::GetUsage>, query: Parsed<UsageQuery>) -> Resul
     if !(1..=MAX_LIMIT).contains(&limit) {
         return Err(invalid(format!("limit must be from 1 to {MAX_LIMIT}")));
     }
-    let usage = call.node()?.usage(&prefix.value, limit).await?;
+    let usage = call.node()?.policies.usage(&prefix.value, limit).await?;
     if usage.total.streams == 0 {
         refuse_mistake(&prefix)?;
     }
     let mut document = render(&prefix.value, &usage, limit);
-    if let Some(quota) = call.node()?.quota(&prefix.value).await {
+    if let Some(quota) = call.node()?.policies.quota(&prefix.value).await {
         document.quota = Some(Quota {
             max_bytes: quota.policy.max_bytes,
             max_streams: quota.policy.max_streams,

@@ -104,8 +104,8 @@ impl World {
         // The other cluster's last marker has yet to be read.
         self.pass(12 * POLL_MS)?;
         let job = self.command(nodes[0], async |admin| {
-            admin.status().await;
-            admin.claim_tier().await
+            admin.overview.status().await;
+            admin.tier.claim_tier().await
         });
         match self.finish("a claim ends", job)? {
             Some(Ok(())) => Ok(()),

@@ -128,7 +128,7 @@ impl World {
 
     /// Whether a node is open, and takes part in its cluster.
     fn serves(&self, node: usize) -> bool {
-        self.admin(node).is_some_and(|admin| admin.refusal().is_none())
+        self.admin(node).is_some_and(|admin| admin.recovery.refusal().is_none())
     }
 
     /// Lets a time from `least_ms` to `most_ms` pass, in which one split follows the other.
@@ -186,7 +186,7 @@ impl World {
         self.check_hashes(&nodes)?;
         self.audit(site)?;
         for node in &nodes {
-            let problems = self.admin(*node).map(|admin| admin.repair_report().problems);
+            let problems = self.admin(*node).map(|admin| admin.local.repair_report().problems);
             if problems.as_ref().is_none_or(|problems| !problems.is_empty()) {
                 return Err(violated(
                     "the cluster is healthy again",
@@ -203,7 +203,7 @@ impl World {
     fn prune(&mut self, site: usize) -> Checked {
         for group in Vec::from_iter(self.latest_state(site).groups().keys().map(|group| group.0)) {
             for node in self.sites[site].nodes.clone() {
-                let job = self.command(node, async move |admin| admin.prune_tier(group).await);
+                let job = self.command(node, async move |admin| admin.tier.prune_tier(group).await);
                 let pruned = self.finish("pruning ends", job)?;
                 trace::line(&format!("n{node} prunes group {group}: {pruned:?}"));
                 if let Some(Ok(count)) = pruned {

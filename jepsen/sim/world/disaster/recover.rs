@@ -104,7 +104,7 @@ impl World {
     fn request_recovery(&self, driver: usize, request: &RecoveryRequest) -> Receiver<Response> {
         trace::line(&format!("n{driver} is asked for {request:?}"));
         let request = request.clone();
-        self.command(driver, async |admin| admin.recover(request).await)
+        self.command(driver, async |admin| admin.recovery.recover(request).await)
     }
 
     /// Kills the driver or another survivor in one step of the recovery with this number.
@@ -130,10 +130,10 @@ impl World {
     /// The index in [`STEPS`] that a node has reached, or one beyond. `None` if it has not begun.
     fn step_of(&self, node: usize, count: u64) -> Option<usize> {
         let admin = self.admin(node)?;
-        if admin.recovery_status().is_none_or(|status| status.count < count) {
-            return admin.refusal().map(|_| 0);
+        if admin.recovery.last().is_none_or(|status| status.count < count) {
+            return admin.recovery.refusal().map(|_| 0);
         }
-        let step = admin.states().borrow().recovery_step();
+        let step = admin.control.states().borrow().recovery_step();
         Some(step.map_or(STEPS.len(), |step| 1 + step as usize))
     }
 

@@ -180,7 +180,7 @@ impl World {
     fn check_conflicts(&self, nodes: &[usize], applied: &Applied) -> Checked {
         let mut active = Vec::new();
         for node in nodes.iter().copied().filter(|node| self.serves(*node)) {
-            let problems = self.admin(node).map(|admin| admin.repair_report().problems);
+            let problems = self.admin(node).map(|admin| admin.local.repair_report().problems);
             let has_stopped = |group| problems.iter().flatten().any(|problem| problem.group == group);
             let views = self.probe(node).into_iter().flat_map(|probe| probe.replicas());
             active.extend(views.filter(|view| !has_stopped(view.group)).map(|view| (node, view)));

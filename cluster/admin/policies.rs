@@ -1,12 +1,16 @@
 //! Policies and usage. A prefix is a path without slashes at its ends, or empty for all streams.
 
+use std::sync::Arc;
+
 use weir_budget::Client;
 use weir_protocol::StreamFault;
 use weir_storage::features::retention::{GroupPolicies, PolicySet, PolicyState, Usage, UsageQuery};
 
-use super::{Admin, AdminError};
+use super::sizes::GroupSizes;
+use super::{AdminError, AdminInputs};
 use crate::limits::MAX_POLICIES;
 use crate::retention::Copies;
+use crate::streams::ClusterStreams;
 
 impl From<StreamFault> for AdminError {
     fn from(fault: StreamFault) -> Self {
@@ -18,22 +22,35 @@ impl From<StreamFault> for AdminError {
     }
 }
 
-impl Admin {
+/// Policies, usage, and the sizes of the groups.
+pub struct Policies {
+    pub(super) streams: Arc<ClusterStreams>,
+    pub(super) sizes: Arc<GroupSizes>,
+}
+
+impl Policies {
+    pub(super) fn new(inputs: &AdminInputs) -> Arc<Self> {
+        Arc::new(Self {
+            streams: Arc::clone(&inputs.subscriptions.streams),
+            sizes: Arc::default(),
+        })
+    }
+
     /// All policies, by prefix.
     ///
     /// # Errors
     /// [`AdminError`], also if any group is unavailable.
-    pub async fn policies(&self) -> Result<Vec<PolicyState>, AdminError> {
-        Ok(Copies::read(self.subscriptions.router()).await?.states())
+    pub async fn list(&self) -> Result<Vec<PolicyState>, AdminError> {
+        Ok(Copies::read(&self.streams.router).await?.states())
     }
 
     /// Adds a policy, or replaces the one with the same prefix. On return, no group trims by the old one.
-    pub async fn set_policy(&self, policy: &PolicyState) -> Result<(), AdminError> {
+    pub async fn set(&self, policy: &PolicyState) -> Result<(), AdminError> {
         self.change_policy(&policy.policy.prefix, Some(policy)).await
     }
 
     /// Removes a policy. On return, no group trims by it.
-    pub async fn delete_policy(&self, prefix: &str) -> Result<(), AdminError> {
+    pub async fn delete(&self, prefix: &str) -> Result<(), AdminError> {
         self.change_policy(prefix, None).await
     }
 
@@ -42,12 +59,7 @@ impl Admin {
     ///
     /// # Errors
     /// The errors that the change itself would return.
-    pub async fn preview_policy(
-        &self,
-        prefix: &str,
-        policy: Option<&PolicyState>,
-        ranked: u32,
-    ) -> Result<Usage, AdminError> {
+    pub async fn preview(&self, prefix: &str, policy: Option<&PolicyState>, ranked: u32) -> Result<Usage, AdminError> {
         let (set, old) = self.changed_policies(prefix, policy).await?;
         let scopes = policy.into_iter().chain(&old).map(PolicyState::scope);
         let scope = scopes.min_by_key(|scope| scope.len()).unwrap_or(prefix);
@@ -61,7 +73,7 @@ impl Admin {
 
     /// The quota of exactly this path, its own or as a child, with the totals that this node enforces it by.
     pub async fn quota(&self, path: &str) -> Option<PolicyState> {
-        let quota = self.subscriptions.streams.quotas.of_path(path).await?;
+        let quota = self.streams.quotas.of_path(path).await?;
         let mut state = PolicyState::default();
         state.policy.prefix = path.to_owned();
         state.policy.max_bytes = quota.max_bytes;
@@ -73,7 +85,7 @@ impl Admin {
     async fn change_policy(&self, prefix: &str, policy: Option<&PolicyState>) -> Result<(), AdminError> {
         loop {
             let (policies, _) = self.changed_policies(prefix, policy).await?;
-            let is_installed = Copies::install(self.subscriptions.router(), &policies).await?;
+            let is_installed = Copies::install(&self.streams.router, &policies).await?;
             if is_installed {
                 break;
             }
@@ -89,7 +101,7 @@ impl Admin {
         prefix: &str,
         policy: Option<&PolicyState>,
     ) -> Result<(GroupPolicies, Option<PolicyState>), AdminError> {
-        let router = self.subscriptions.router();
+        let router = &self.streams.router;
         let mut set = Copies::read(router).await?.current();
         let old = set.states.extract_if(.., |old| old.policy.prefix == prefix).last();
         if old.is_none() && policy.is_none() {
@@ -115,7 +127,7 @@ impl Admin {
             preview,
         };
         Ok(
-            crate::streams::add_up(Client::node(), self.subscriptions.router(), &query, u64::MAX)
+            crate::streams::add_up(Client::node(), &self.streams.router, &query, u64::MAX)
                 .await?
                 .release(),
         )

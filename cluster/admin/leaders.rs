@@ -1,13 +1,16 @@
 //! Steers leadership: transferring that of a group, and cordoning a node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use weir_consensus::peer::Peers;
 use weir_meta::{Command, GroupId, MetaError, NodeId, NodeState};
 
-use super::status::trouble_of;
-use super::{Admin, AdminError};
-use crate::control::{CommandError, in_use};
+use super::overview::trouble_of;
+use super::{AdminError, AdminInputs, Control, Overview};
+use crate::control::{CommandError, Commands, Survey, in_use};
+use crate::replicas::ReplicaManager;
 use crate::replicas::calls::transfer_leadership;
 
 /// How long a transfer waits for its pin. It goes ahead without one, as it must work while the meta group has no leader.
@@ -16,18 +19,39 @@ const PIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a response waits for this node to apply a command that the meta group has committed.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Admin {
-    /// Transfers the leadership of `group` to its replica on `node`. [`Admin::groups`] shows soon after whether that
-    /// succeeded, and [`Admin::pinned_leader`] whether the balancer will leave it there.
+/// Transferring a group's leadership, and cordoning a node.
+pub struct Leaders {
+    control: Arc<Control>,
+    overview: Arc<Overview>,
+    commands: Arc<Commands>,
+    peers: Arc<Peers>,
+    survey: Arc<Survey>,
+    manager: Arc<ReplicaManager>,
+}
+
+impl Leaders {
+    pub(super) fn new(inputs: &AdminInputs, control: &Arc<Control>, overview: &Arc<Overview>) -> Arc<Self> {
+        Arc::new(Self {
+            control: Arc::clone(control),
+            overview: Arc::clone(overview),
+            commands: Arc::clone(&inputs.reconciler.commands),
+            peers: Arc::clone(&inputs.reconciler.peers),
+            survey: Arc::clone(&inputs.reconciler.survey),
+            manager: Arc::clone(&inputs.manager),
+        })
+    }
+
+    /// Transfers the leadership of `group` to its replica on `node`. [`super::Overview::groups`] shows soon after whether that
+    /// succeeded, and [`Leaders::pinned_leader`] whether the balancer will leave it there.
     pub async fn transfer(&self, group: u64, node: u64) -> Result<(), AdminError> {
-        let state = self.state();
+        let state = self.control.state();
         let info = state.group(GroupId(group));
         let info = info.ok_or_else(|| AdminError::Unknown(format!("there is no group {group}")))?;
         let to = info.replica_on(NodeId(node));
         let to = to.ok_or_else(|| AdminError::Unknown(format!("group {group} has no replica on node {node}")))?;
-        let survey = self.upgrader.survey.round(in_use(&state));
-        let (status, responses) = tokio::join!(self.group(&state, GroupId(group), info), survey);
-        let nodes = self.surveyed_nodes(&responses);
+        let survey = self.survey.round(in_use(&state));
+        let (status, responses) = tokio::join!(self.overview.group(&state, GroupId(group), info), survey);
+        let nodes = self.overview.surveyed_nodes(&responses);
         let (Some(leader), Some(leader_node)) = (status.leader, status.leader_node) else {
             return Err(AdminError::Unavailable(format!(
                 "group {group} currently has no leader"
@@ -42,7 +66,7 @@ impl Admin {
         // The pin comes first, or the group could be handed back before it is recorded. It also brings this node's state up to
         // date for the check of the cordon.
         self.pin_leader(group, leader_node, node).await;
-        if self.state().is_cordoned(NodeId(node)) {
+        if self.control.state().is_cordoned(NodeId(node)) {
             return Err(AdminError::Impossible(format!(
                 "node {node} is cordoned: run `weir cluster uncordon {node}` first"
             )));
@@ -63,10 +87,13 @@ impl Admin {
     #[must_use]
     pub fn pinned_leader(&self, group: u64) -> Option<u64> {
         let now = self.manager.context().time.wall();
-        self.state().pinned_leader(GroupId(group), now).map(|node| node.0)
+        self.control
+            .state()
+            .pinned_leader(GroupId(group), now)
+            .map(|node| node.0)
     }
 
-    /// Keeps leadership off a node until [`Admin::uncordon`]. Returns the version of the control plane's state.
+    /// Keeps leadership off a node until [`Leaders::uncordon`]. Returns the version of the control plane's state.
     ///
     /// # Errors
     /// [`AdminError`]; also if no other node could lead.
@@ -92,7 +119,7 @@ impl Admin {
 
     /// The operator means the machine, on which a command for its old id would have no effect.
     fn refuse_replaced(&self, node: u64) -> Result<(), AdminError> {
-        let state = self.state();
+        let state = self.control.state();
         let lost = state.node(NodeId(node));
         let lost = lost.filter(|info| matches!(info.state, NodeState::Lost { .. }));
         match lost.and_then(|info| state.node_at(&info.addresses.peer)) {
@@ -124,7 +151,7 @@ impl Admin {
     /// Runs a command, and lets this node apply it, so that the caller's next request sees it.
     async fn run_and_await_state(&self, command: Command) -> Result<u64, CommandError> {
         let version = self.commands.run(command).await?.version;
-        let mut states = self.states();
+        let mut states = self.control.states();
         let _ = timeout(APPLY_TIMEOUT, states.wait_for(|state| state.version() >= version)).await;
         Ok(version)
     }

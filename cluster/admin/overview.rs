@@ -10,14 +10,18 @@ use tokio::time::timeout;
 use weir_admin_api::cluster::{LastPoint, Status};
 use weir_admin_api::groups::{Group, Move, Replica};
 use weir_admin_api::nodes::{Node, Versions};
+use weir_consensus::peer::Peers;
 use weir_consensus::raft::ReplicaStatus;
 use weir_meta::placement::Space;
 use weir_meta::plan::{meta_voters, necessary_moves, optional_moves};
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 
-use super::Admin;
 use super::settled::{Facts, NodeFacts, is_settled};
-use crate::control::{ReplicaHealth as _, Surveyed, in_use};
+use super::{Control, Jobs, LocalNode, LongWork, Recoveries, Settings, Splitting, Tiering};
+use crate::control::{Commands, Reconciler, ReplicaHealth as _, Survey, Surveyed, in_use};
+use crate::lease::Leases;
+use crate::repair::Repairs;
+use crate::replicas::ReplicaManager;
 use crate::replicas::calls::group_status;
 
 /// How long the status waits for a follower of the meta group, which learns of a commit only with its leader's next message.
@@ -33,15 +37,38 @@ struct MetaGroup {
     current: BTreeMap<u64, ReplicaStatus>,
 }
 
-impl Admin {
+/// The status of the cluster, its nodes and its groups.
+pub struct Overview {
+    pub(super) control: Arc<Control>,
+    pub(super) local: Arc<LocalNode>,
+    pub(super) settings: Arc<Settings>,
+    pub(super) work: Arc<LongWork>,
+    pub(super) jobs: Arc<Jobs>,
+    pub(super) splits: Arc<Splitting>,
+    pub(super) tier: Arc<Tiering>,
+    pub(super) recovery: Arc<Recoveries>,
+    pub(super) commands: Arc<Commands>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) survey: Arc<Survey>,
+    pub(super) leases: Arc<Leases>,
+    pub(super) reconciler: Reconciler,
+    pub(super) manager: Arc<ReplicaManager>,
+    pub(super) repairs: Arc<Repairs>,
+    pub(super) node: NodeId,
+    pub(super) configured_nodes: usize,
+    /// Held while the replicas of all groups are asked for their status. These requests share links with heartbeats.
+    pub(super) status_queries: tokio::sync::Mutex<()>,
+}
+
+impl Overview {
     /// Status of the whole cluster, without the groups' sizes and the refused clients.
     pub async fn status(&self) -> Status {
         // This comes first, so that the state and the nodes' reports are at least as recent as the meta group's leader.
         let meta = self.meta_group().await;
         let meta_leader = meta.leader_node;
-        let state = self.state();
+        let state = self.control.state();
         let groups = self.groups().await;
-        let responses = self.upgrader.survey.round(in_use(&state)).await;
+        let responses = self.survey.round(in_use(&state)).await;
         let nodes = self.surveyed_nodes(&responses);
         // Unfit leaders hand over their groups if they can. The groups that they keep accept no writes, or expire streams
         // by a wrong clock.
@@ -54,13 +81,13 @@ impl Admin {
         let health = self.findings();
         // Removed nodes count as joined, as the configuration may still list them.
         let missing_nodes = self.configured_nodes.saturating_sub(nodes.len());
-        let splits = if self.is_splitting(&state) {
-            Some(self.splits().await)
+        let splits = if self.splits.is_splitting(&state) {
+            Some(self.splits.status().await)
         } else {
             None
         };
         let mut status = Status {
-            cluster: self.cluster_id(),
+            cluster: self.control.cluster_id(),
             answered_by: self.node.0,
             version: state.version(),
             cluster_version: state.cluster_version(),
@@ -79,11 +106,11 @@ impl Admin {
             nodes,
             missing_nodes,
             splits,
-            tier: self.tier(),
+            tier: self.tier.status(),
             backed_up_at: Some(state.backed_up_at()).filter(|at| *at > 0),
             last_point: state.last_point().map(|point| LastPoint {
                 completed_at: point.completed_at,
-                age_seconds: self.now_seconds().saturating_sub(point.completed_at),
+                age_seconds: self.local.now_seconds().saturating_sub(point.completed_at),
                 interval_seconds: point.interval,
                 full_due_at: point.full_due_at,
             }),
@@ -102,9 +129,9 @@ impl Admin {
 
     fn is_layout_changing(&self, state: &Arc<MetaState>) -> bool {
         !is_placement_done(&self.repairs.without_dead_nodes(state), &self.reconciler.space(state))
-            || self.awaits_split(state)
+            || self.splits.awaits_split(state)
             // A node that has joined meanwhile may call for moves or a split.
-            || self.state().nodes() != state.nodes()
+            || self.control.state().nodes() != state.nodes()
     }
 
     fn node_facts(
@@ -124,7 +151,7 @@ impl Admin {
                 .get(&node.id)
                 .is_some_and(|replica| replica.voters == voters),
             report: if node.id == self.node.0 {
-                Some(self.own_report())
+                Some(self.local.own_report())
             } else {
                 let response = responses.remove(&node.id).filter(|response| response.uuid == node.uuid);
                 response.and_then(|response| response.health)
@@ -134,7 +161,7 @@ impl Admin {
     }
 
     async fn meta_group(&self) -> MetaGroup {
-        let state = self.state();
+        let state = self.control.state();
         let members = state.nodes().iter().filter(|(_, info)| info.state.in_use());
         let calls = members.map(|(node, info)| async {
             Some((node.0, group_status(&self.peers, 0, info.meta_replica.0, node.0).await?))
@@ -169,7 +196,7 @@ impl Admin {
     /// The nodes, without what they report about themselves.
     #[must_use]
     pub fn nodes(&self) -> Vec<Node> {
-        let state = self.state();
+        let state = self.control.state();
         let loads = state.loads();
         // The voters according to Raft. The state has the intended ones, of which some do not vote yet right after the
         // bootstrap.
@@ -223,9 +250,9 @@ impl Admin {
                 ),
                 _ if node.id == self.node.0 => (
                     env!("CARGO_PKG_VERSION").to_owned(),
-                    self.upgrader.versions.known(),
+                    self.manager.context().versions.known(),
                     Some(own_error_ms),
-                    self.assess().trouble().unwrap_or_default().to_owned(),
+                    self.local.assess().trouble().unwrap_or_default().to_owned(),
                 ),
                 _ => continue,
             };
@@ -243,7 +270,7 @@ impl Admin {
     /// Status of all groups, from those replicas that respond, without their sizes.
     pub async fn groups(&self) -> Vec<Group> {
         let _guard = self.status_queries.lock().await;
-        let state = self.state();
+        let state = self.control.state();
         let calls = state.groups().iter().map(|(id, info)| self.group(&state, *id, info));
         join_all(calls).await
     }

@@ -1,13 +1,17 @@
 //! Polling for scrubs and erasures: each node runs its own part, and any node collects their progress.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
-use weir_consensus::peer::{Address, Method, TrafficClass};
+use weir_consensus::peer::{Address, Method, Peers, TrafficClass};
+use weir_meta::NodeId;
 
-use super::Admin;
+use super::{AdminInputs, Control};
+use crate::control::Survey;
+use crate::erasure::Eraser;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -50,7 +54,26 @@ pub(super) struct NodeJob<R> {
     pub(super) reply: R,
 }
 
-impl Admin {
+/// Scrubs and erasures on all nodes.
+pub struct Jobs {
+    pub(super) control: Arc<Control>,
+    peers: Arc<Peers>,
+    pub(super) survey: Arc<Survey>,
+    pub(super) eraser: Arc<Eraser>,
+    pub(super) node: NodeId,
+}
+
+impl Jobs {
+    pub(super) fn new(inputs: &AdminInputs, control: &Arc<Control>) -> Arc<Self> {
+        Arc::new(Self {
+            control: Arc::clone(control),
+            peers: Arc::clone(&inputs.reconciler.peers),
+            survey: Arc::clone(&inputs.reconciler.survey),
+            eraser: Arc::clone(&inputs.eraser),
+            node: NodeId(inputs.manager.context().node),
+        })
+    }
+
     /// Sends a job's request to these nodes, and returns their replies in the same order.
     pub(super) async fn poll_job<R: JobReply>(&self, nodes: Vec<u64>, request: impl Message) -> Vec<NodeJob<R>> {
         let body = Bytes::from(request.encode_to_vec());

@@ -1,16 +1,19 @@
 //! Splits, for operators.
 
+use std::sync::Arc;
+
 use weir_admin_api::groups::{CurrentSplit, Splits};
 use weir_meta::limits::MAX_GROUPS;
 use weir_meta::plan::next_splits;
 use weir_meta::{Command, GroupId, MetaState, SplitStage, Unsplittable};
 use weir_proto::control as pb;
 
-use super::{Admin, AdminError};
-use crate::control::in_use;
+use super::{AdminError, AdminInputs, Control};
+use crate::control::{Commands, Reconciler, Survey, in_use};
 use crate::lease::{Work, first_blocker};
 use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::split::failure;
+use crate::replicas::ReplicaManager;
+use crate::split::{Splitter, failure};
 
 fn refused(cause: Unsplittable) -> AdminError {
     match cause {
@@ -19,13 +22,34 @@ fn refused(cause: Unsplittable) -> AdminError {
     }
 }
 
-impl Admin {
+/// Splits of groups.
+pub struct Splitting {
+    control: Arc<Control>,
+    commands: Arc<Commands>,
+    survey: Arc<Survey>,
+    reconciler: Reconciler,
+    manager: Arc<ReplicaManager>,
+    splitter: Arc<Splitter>,
+}
+
+impl Splitting {
+    pub(super) fn new(inputs: &AdminInputs, control: &Arc<Control>) -> Arc<Self> {
+        Arc::new(Self {
+            control: Arc::clone(control),
+            commands: Arc::clone(&inputs.reconciler.commands),
+            survey: Arc::clone(&inputs.reconciler.survey),
+            reconciler: inputs.reconciler.clone(),
+            manager: Arc::clone(&inputs.manager),
+            splitter: Arc::clone(&inputs.splitter),
+        })
+    }
+
     /// Requests a split of a group, and returns the version of the state that has the request.
     ///
     /// # Errors
     /// If the split could not begin now. Nothing has changed then.
     pub async fn split(&self, group: u64) -> Result<u64, AdminError> {
-        let state = self.state();
+        let state = self.control.state();
         let group = GroupId(group);
         self.check_split(&state, group).await?;
         let slots = state.slots_of(group).len() as u64;
@@ -37,7 +61,7 @@ impl Admin {
     /// # Errors
     /// As [`Self::split`], and if the cluster already has more groups.
     pub async fn split_to(&self, groups: u64) -> Result<u64, AdminError> {
-        let state = self.state();
+        let state = self.control.state();
         let command = Command::SetSplitGoal(groups);
         let present = state.groups().len() as u64;
         if groups > MAX_GROUPS {
@@ -52,7 +76,7 @@ impl Admin {
         planned
             .apply(command.clone())
             .map_err(|_| refused(Unsplittable::Version))?;
-        let next = self.reconciler.next_split(&planned, &self.reconciler.survey.latest());
+        let next = self.reconciler.next_split(&planned, &self.survey.latest());
         if groups > present
             && let Some((group, _)) = next
         {
@@ -103,7 +127,7 @@ impl Admin {
 
     /// Surveys the nodes, and returns why `group` cannot be split. Ignores a brief obstacle.
     async fn survey_obstacle(&self, state: &MetaState, group: GroupId) -> Option<String> {
-        let responses = self.reconciler.survey.round(in_use(state)).await;
+        let responses = self.survey.round(in_use(state)).await;
         let obstacle = self.reconciler.obstacle(state, group, &responses)?;
         (!obstacle.is_brief()).then_some(obstacle.text)
     }
@@ -127,8 +151,8 @@ impl Admin {
     }
 
     /// The split in progress, and what comes next.
-    pub async fn splits(&self) -> Splits {
-        let state = self.state();
+    pub async fn status(&self) -> Splits {
+        let state = self.control.state();
         let splits = state.splits();
         let mut current = None;
         let mut has_majority = true;
@@ -158,10 +182,7 @@ impl Admin {
                 objects_left,
             });
         }
-        let (next, obstacle) = self
-            .reconciler
-            .next_split(&state, &self.reconciler.survey.latest())
-            .unzip();
+        let (next, obstacle) = self.reconciler.next_split(&state, &self.survey.latest()).unzip();
         let is_next = has_majority && current.is_none() && matches!(obstacle, Some(None));
         let waits_for_moves = is_next && first_blocker(&state, Work::Split).is_some();
         let waiting_for = if !has_majority {
