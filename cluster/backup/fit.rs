@@ -10,12 +10,10 @@ use std::{fs, io};
 use bytes::Bytes;
 use tempfile::TempDir;
 use thiserror::Error;
-use weir_protocol::Feature;
-use weir_storage::command::{Batch, Upgrade};
 use weir_storage::contract::{Export, ProducerTable, Storage};
 use weir_storage::features::split::{Built, Phase, Plan, SlotSet, Step};
 use weir_storage::features::tier::Object;
-use weir_storage::{ChildProgress, ForkOf, Moment, RealFiles, RulesVersion, StorageError};
+use weir_storage::{ChildProgress, ForkOf, RealFiles, StorageError};
 
 use super::restore::{CACHE_BYTES, apply_step, end_split};
 use super::slots::is_handing_over;
@@ -95,11 +93,6 @@ impl Fitter {
     fn export_empty(&self) -> Result<Fitted, FitError> {
         let scratch = self.scratch(0)?;
         let store = scratch.store().open()?;
-        // A restore takes the cluster version from the stores, and needs this one for the slot table.
-        if !self.source.is_initial_table {
-            let upgrade = Upgrade::new(RulesVersion::new(Feature::Splits.version())?);
-            store.apply(Batch::of([upgrade], Moment::default()))?;
-        }
         self.export_as_owner(store, None)
     }
 

@@ -1,7 +1,8 @@
-//! The cluster version that each feature needs. No other code compares a cluster version with a number.
+//! The cluster version that each feature needs. No other code writes a cluster version as a number.
 //!
 //! A feature is used only once the cluster has switched to its version, as an older node could not decode its messages, or would
-//! apply the log by other rules. The version of a released feature never changes.
+//! apply the log by other rules. The version of a released feature never changes. Of the versions up to [`OLDEST_SERVED_VERSION`], the
+//! table has only the features by which stored entries and data differ.
 
 /// The newest cluster version that this program supports.
 pub const NEWEST_VERSION: u32 = 10;
@@ -15,7 +16,6 @@ macro_rules! features {
     ($($version:literal => { $($(#[doc = $doc:literal])+ $name:ident $(= $subject:literal)?,)+ })+) => {
         /// Something that only nodes of a certain cluster version understand.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Feature {
             $($($(#[doc = $doc])+ $name,)+)+
         }
@@ -74,8 +74,6 @@ features! {
         /// Limits on subscriptions and their links. A subscription records its owner and its webhook's last response, and can
         /// watch an expired stream until it is removed.
         SubscriptionLimits,
-        /// Rotation of the key that signs webhooks.
-        KeyRotation,
     }
     5 => {
         /// Conditional writes.
@@ -84,8 +82,6 @@ features! {
         Retention = "trims, retention, quotas and usage need",
         /// Payload in object storage.
         ColdTier = "the cold tier needs",
-        /// Lists of one folder, or of a stream's forks.
-        ListFilters = "delimiter and forked_from need",
         /// The meta group records the cluster's epoch, and the time of its last backup.
         Epochs,
         /// Fenced watches, wake tokens that are bound to credentials, delivery options, and updates of subscriptions.
@@ -94,33 +90,15 @@ features! {
     6 => {
         /// Each group has its own steady clock, so a fork's reference is dated by the clock of the fork's group.
         ClockPerGroup,
-        /// A log entry has a write's precondition beside the write, instead of around it.
-        FlatPreconditions,
         /// An append can be marked as a snapshot.
         Snapshots = "Weir-Snapshot needs",
         /// A policy can apply to each child of a prefix, and delete empty streams.
         PolicyOptions = "a policy for each child, and delete_when_empty, need",
-        /// Lists in the order of the last update.
-        OrderByUpdate = "order=updated needs",
-        /// Subscriptions below `stream_roots`.
-        SubscriptionRoots,
         /// A group records its bucket's location, its lineage, lost extents and the progress of scrubs. Objects have an index and
         /// compressed blocks, and a block can be cut to what a trim has left.
         BucketState,
-        /// A scrub also verifies the bucket.
-        BucketScrubs,
-        /// A node without a replica asks another one for a message boundary.
-        RemoteBoundaries,
-        /// A backup has compressed frames, and fillers while it is being prepared.
-        CompressedBackups,
-        /// Erasure of deleted data.
-        Erasure,
         /// Splits of groups.
         Splits,
-        /// Damaged nodes return, and lost nodes are removed, without an operator.
-        Rejoin,
-        /// Nodes ask each other for their recent samples and warnings.
-        RecentHistory,
     }
     7 => {
         /// A stream past its instant is removed once its life has passed on the steady clock, without waiting for the wall clock
@@ -131,8 +109,6 @@ features! {
         /// `weir cluster recover`. The forks of a split are converted alike whenever it is repeated, and can be joined to their
         /// sources again.
         Recovery = "a recovery needs",
-        /// Replicas compare their states at an entry of their log.
-        Comparisons,
         /// A marker shows which cluster owns a bucket's folder, and a group records each upload before it begins.
         BucketOwner = "claiming the bucket needs",
         /// The meta group records that all nodes have authentication.
@@ -146,8 +122,6 @@ features! {
         WriterTimeouts = "Weir-Writer-Timeout and Weir-Keep-Alive need",
         /// Backups that store only what has changed, and the meta group's record of them.
         BackupPoints = "backup points and restore-streams need",
-        /// One write to a byte stream can have several messages.
-        MessageLengths = "Weir-Message-Lengths needs",
     }
     8 => {
         /// The meta group records the nodes that an operator keeps from leading.
@@ -162,10 +136,6 @@ features! {
         StartTimeouts = "Weir-Start-Timeout needs",
         /// An import into an existing stream holds off writers only while it goes on, and never bypasses their sequence numbers.
         SafeCompletions,
-    }
-    10 => {
-        /// A replica that lacks the log fetches a copy from any other one, instead of getting a snapshot from its leader.
-        PulledCopies,
     }
 }
 
