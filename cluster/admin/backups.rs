@@ -9,7 +9,7 @@ use futures_util::future::{self, FutureExt as _, TryFutureExt as _};
 use futures_util::stream::Stream;
 use weir_meta::{Command, NodeId};
 use weir_proto::meta::BackupPoint;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::contract::Export;
 
 use super::tier_repair::failed;
@@ -171,7 +171,7 @@ impl Backups {
     }
 }
 
-fn unavailable(group: u64, fault: &StreamFault) -> AdminError {
+fn unavailable(group: u64, fault: &Fault) -> AdminError {
     AdminError::Unavailable(format!("the streams of group {group} cannot be copied now: {fault}"))
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use weir_budget::Client;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::features::retention::{GroupPolicies, PolicySet, PolicyState, Usage, UsageQuery};
 
 use super::sizes::GroupSizes;
@@ -12,11 +12,11 @@ use crate::limits::MAX_POLICIES;
 use crate::retention::Copies;
 use crate::streams::ClusterStreams;
 
-impl From<StreamFault> for AdminError {
-    fn from(fault: StreamFault) -> Self {
+impl From<Fault> for AdminError {
+    fn from(fault: Fault) -> Self {
         match fault {
-            StreamFault::Unsupported(_) | StreamFault::TooManyStreams => Self::Impossible(fault.to_string()),
-            StreamFault::Unavailable(reason) => Self::Unavailable(reason.to_string()),
+            Fault::Unsupported(_) | Fault::TooManyStreams => Self::Impossible(fault.to_string()),
+            Fault::Unavailable(reason) => Self::Unavailable(reason.to_string()),
             fault => Self::Unavailable(fault.to_string()),
         }
     }

@@ -8,7 +8,7 @@ use weir_admin_api::tier::{LostBlock, LostPage, TierCheck};
 use weir_budget::Client;
 use weir_meta::Command;
 use weir_proto::meta::Claim;
-use weir_protocol::{StreamFault, StreamName};
+use weir_protocol::{Fault, StreamName};
 use weir_storage::features::tier::{self, ObjectId, Update};
 
 use super::AdminError;
@@ -36,7 +36,7 @@ async fn detached<T: Send + 'static>(
     work: impl Future<Output = Result<T, TierError>> + Send + 'static,
 ) -> Result<T, AdminError> {
     let joined = tokio::spawn(work).await;
-    let result = joined.unwrap_or_else(|error| Err(StreamFault::Storage(error.to_string()).into()));
+    let result = joined.unwrap_or_else(|error| Err(Fault::Storage(error.to_string()).into()));
     result.map_err(|error| failed(group, error))
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use weir_meta::MetaState;
-use weir_protocol::{Feature, HeadFailure, StreamName};
+use weir_protocol::{Feature, HeadError, StreamName};
 use weir_storage::command::Batch;
 use weir_storage::contract::Storage;
 use weir_storage::features::subscriptions::{self, Bounds, Selection};
@@ -65,8 +65,8 @@ impl Stores<'_> {
         // At time zero, no stream has expired. The groups remove expired streams later.
         match store.head(&name, Moment::default()).map(|head| head.value) {
             Ok(metadata) => Ok(seen(&metadata)),
-            Err(HeadFailure::NotFound | HeadFailure::Gone) => Ok(StreamPosition::default()),
-            Err(HeadFailure::Fault(fault)) => Err(StorageError::Damaged(fault.to_string())),
+            Err(HeadError::NotFound | HeadError::Gone) => Ok(StreamPosition::default()),
+            Err(HeadError::Fault(fault)) => Err(StorageError::Damaged(fault.to_string())),
         }
     }
 }

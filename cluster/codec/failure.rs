@@ -3,8 +3,8 @@
 use weir_proto::entry as pb;
 use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{
-    AppendFailure, CreateFailure, DeleteFailure, HeadFailure, Incarnation, Offset, ReadFailure, StreamFault, Timestamp,
-    TrimFailure, Unmet,
+    AppendError, CreateError, DeleteError, Fault, HeadError, Incarnation, Offset, ReadError, Timestamp, TrimError,
+    Unmet,
 };
 
 use super::{Malformed, content_type, offset};
@@ -57,49 +57,49 @@ fn preserved(reason: Option<FaultReason>) -> FaultReason {
 }
 
 /// Faults have codes from 100 on, for every operation.
-pub(crate) fn fault_to_pb(fault: &StreamFault) -> pb::Failure {
+pub(crate) fn fault_to_pb(fault: &Fault) -> pb::Failure {
     match fault {
-        StreamFault::Unavailable(reason) => with_text(100, preserved(Some(*reason)).text()),
-        StreamFault::Overloaded => failure(101),
-        StreamFault::OutcomeUnknown => failure(102),
-        StreamFault::StorageFull | StreamFault::MemoryFull => failure(103),
-        StreamFault::Storage(what) => with_text(104, what),
-        StreamFault::TooLarge => failure(105),
+        Fault::Unavailable(reason) => with_text(100, preserved(Some(*reason)).text()),
+        Fault::Overloaded => failure(101),
+        Fault::OutcomeUnknown => failure(102),
+        Fault::StorageFull | Fault::MemoryFull => failure(103),
+        Fault::Storage(what) => with_text(104, what),
+        Fault::TooLarge => failure(105),
         // `a` is never 0, which tells this from another failure of the storage.
-        StreamFault::Damaged { cause, from, resume } => pb::Failure {
+        Fault::Damaged { cause, from, resume } => pb::Failure {
             a: from.map_or(1, |from| from.position() + 2),
             b: resume.map_or(0, Offset::position),
             ..with_text(104, cause)
         },
         // The front end decides these. They never reach a group.
-        StreamFault::LoginNeeded
-        | StreamFault::LoginEnded
-        | StreamFault::Forbidden { .. }
-        | StreamFault::TooManyStreams
-        | StreamFault::LimitReached { .. }
-        | StreamFault::QuotaExceeded { .. }
-        | StreamFault::Unsupported(_) => with_text(100, FaultReason::Remote.text()),
+        Fault::LoginNeeded
+        | Fault::LoginEnded
+        | Fault::Forbidden { .. }
+        | Fault::TooManyStreams
+        | Fault::LimitReached { .. }
+        | Fault::QuotaExceeded { .. }
+        | Fault::Unsupported(_) => with_text(100, FaultReason::Remote.text()),
     }
 }
 
-pub(crate) fn fault_from_pb(failure: &pb::Failure) -> Result<StreamFault, Malformed> {
+pub(crate) fn fault_from_pb(failure: &pb::Failure) -> Result<Fault, Malformed> {
     Ok(match failure.code {
         100 => preserved(FaultReason::from_text(&failure.text)).fault(),
-        101 => StreamFault::Overloaded,
-        102 => StreamFault::OutcomeUnknown,
-        103 => StreamFault::StorageFull,
-        104 if failure.a > 0 => StreamFault::Damaged {
+        101 => Fault::Overloaded,
+        102 => Fault::OutcomeUnknown,
+        103 => Fault::StorageFull,
+        104 if failure.a > 0 => Fault::Damaged {
             cause: failure.text.clone(),
             from: failure.a.checked_sub(2).and_then(Offset::new),
             resume: if failure.b > 0 { Offset::new(failure.b) } else { None },
         },
-        104 => StreamFault::Storage(failure.text.clone()),
-        105 => StreamFault::TooLarge,
+        104 => Fault::Storage(failure.text.clone()),
+        105 => Fault::TooLarge,
         _ => return Err(Malformed),
     })
 }
 
-impl Failure for CreateFailure {
+impl Failure for CreateError {
     fn to_pb(&self) -> pb::Failure {
         match self {
             Self::ConfigMismatch(what) => with_text(1, what.text()),
@@ -137,7 +137,7 @@ impl Failure for CreateFailure {
     }
 }
 
-impl Failure for AppendFailure {
+impl Failure for AppendError {
     fn to_pb(&self) -> pb::Failure {
         match self {
             Self::NotFound => failure(1),
@@ -221,11 +221,11 @@ macro_rules! plain {
     };
 }
 
-plain!(DeleteFailure: 1 = NotFound, 2 = Gone);
-plain!(HeadFailure: 1 = NotFound, 2 = Gone);
-plain!(TrimFailure: 1 = NotFound, 2 = Gone, 3 = OffsetBeyondTail, 4 = OffsetInvalid);
+plain!(DeleteError: 1 = NotFound, 2 = Gone);
+plain!(HeadError: 1 = NotFound, 2 = Gone);
+plain!(TrimError: 1 = NotFound, 2 = Gone, 3 = OffsetBeyondTail, 4 = OffsetInvalid);
 
-impl Failure for ReadFailure {
+impl Failure for ReadError {
     fn to_pb(&self) -> pb::Failure {
         match self {
             Self::NotFound => failure(1),
@@ -251,7 +251,7 @@ impl Failure for ReadFailure {
     }
 }
 
-impl Failure for StreamFault {
+impl Failure for Fault {
     fn to_pb(&self) -> pb::Failure {
         fault_to_pb(self)
     }
@@ -288,7 +288,7 @@ mod tests {
             "another",
         ] {
             let first = with_text(1, what);
-            let decoded = CreateFailure::from_pb(&first).unwrap();
+            let decoded = CreateError::from_pb(&first).unwrap();
             assert!(what == "another" || decoded.to_pb() == first, "{what:?}");
         }
     }

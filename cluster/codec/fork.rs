@@ -1,7 +1,7 @@
 //! Messages between groups about forks.
 
 use weir_proto::entry as pb;
-use weir_protocol::{ForkRequest, Offset, ReadFailure, Timestamp};
+use weir_protocol::{ForkRequest, Offset, ReadError, Timestamp};
 use weir_storage::command::{Retain, RetainSource};
 use weir_storage::{Boundary, Fetched, Reference, RemoteRange, ResolvedOrigin, Retained};
 
@@ -160,7 +160,7 @@ pub(crate) fn fetch_from_pb(request: &pb::FetchRequest) -> Result<(RemoteRange, 
     Ok((range, offset(request.from)?, request.max_bytes))
 }
 
-pub(crate) fn fetched_to_pb(fetched: Result<Fetched, ReadFailure>) -> pb::FetchReply {
+pub(crate) fn fetched_to_pb(fetched: Result<Fetched, ReadError>) -> pb::FetchReply {
     use pb::fetch_reply::Reply;
     let reply = match fetched {
         Ok(Fetched::Messages { runs, next_offset }) => Some(Reply::Messages(pb::Messages {
@@ -176,7 +176,7 @@ pub(crate) fn fetched_to_pb(fetched: Result<Fetched, ReadFailure>) -> pb::FetchR
 
 /// # Errors
 /// [`Malformed`] if the response is invalid.
-pub(crate) fn fetched_from_pb(reply: pb::FetchReply) -> Result<Result<Fetched, ReadFailure>, Malformed> {
+pub(crate) fn fetched_from_pb(reply: pb::FetchReply) -> Result<Result<Fetched, ReadError>, Malformed> {
     use pb::fetch_reply::Reply;
     Ok(match reply.reply {
         Some(Reply::Messages(messages)) => Ok(Fetched::Messages {
@@ -185,6 +185,6 @@ pub(crate) fn fetched_from_pb(reply: pb::FetchReply) -> Result<Result<Fetched, R
         }),
         Some(Reply::RemoteRange(range)) => Ok(Fetched::RemoteRange(range_from_pb(&range)?)),
         None => Ok(Fetched::Behind),
-        Some(Reply::Failed(failure)) => Err(ReadFailure::from_pb(&failure)?),
+        Some(Reply::Failed(failure)) => Err(ReadError::from_pb(&failure)?),
     })
 }

@@ -2,8 +2,8 @@
 
 use weir_proto::entry as pb;
 use weir_protocol::{
-    Consistency, Described, HeadFailure, Incarnation, Lengths, ListPage, ListRequest, Read, ReadFailure, ReadFrom,
-    ReadResult, Run, StreamFault, StreamMetadata, StreamName, StreamSummary, Timestamp,
+    Consistency, Described, Fault, HeadError, Incarnation, Lengths, ListPage, ListRequest, Read, ReadError, ReadFrom,
+    ReadResult, Run, StreamMetadata, StreamName, StreamSummary, Timestamp,
 };
 
 use super::failure::{Failure as _, maybe_offset};
@@ -52,7 +52,7 @@ pub(crate) fn consistency(is_eventual: bool) -> Consistency {
     }
 }
 
-pub(crate) fn read_response_to_pb(response: Result<Described<ReadResult>, ReadFailure>) -> pb::ReadReply {
+pub(crate) fn read_response_to_pb(response: Result<Described<ReadResult>, ReadError>) -> pb::ReadReply {
     use pb::read_reply::Reply;
     let described = response.as_ref().ok();
     let window = described.and_then(|described| window_to_pb(described.window));
@@ -87,7 +87,7 @@ pub(crate) fn read_response_to_pb(response: Result<Described<ReadResult>, ReadFa
 /// [`Malformed`] if the response is invalid.
 pub(crate) fn read_response_from_pb(
     reply: pb::ReadReply,
-) -> Result<Result<Described<ReadResult>, ReadFailure>, Malformed> {
+) -> Result<Result<Described<ReadResult>, ReadError>, Malformed> {
     use pb::read_reply::Reply;
     let mut stream = Described::new((), window_from_pb(reply.window)?, maybe_offset(reply.snapshot)?);
     stream.writer_timeout = reply.writer_timeout;
@@ -103,7 +103,7 @@ pub(crate) fn read_response_from_pb(
             ttl_deadline: result.ttl_deadline.map(Timestamp::from_millis),
             runs: result.runs.into_iter().map(run_from_pb).collect::<Result<_, _>>()?,
         }),
-        Reply::Failed(failure) => Err(ReadFailure::from_pb(&failure)?),
+        Reply::Failed(failure) => Err(ReadError::from_pb(&failure)?),
     };
     Ok(result.map(|value| stream.with(value)))
 }
@@ -172,7 +172,7 @@ fn metadata_from_pb(metadata: &pb::Metadata) -> Result<StreamMetadata, Malformed
     })
 }
 
-pub(crate) fn head_response_to_pb(response: &Result<Described<StreamMetadata>, HeadFailure>) -> pb::HeadReply {
+pub(crate) fn head_response_to_pb(response: &Result<Described<StreamMetadata>, HeadError>) -> pb::HeadReply {
     use pb::head_reply::Reply;
     let described = response.as_ref().ok();
     let window = described.and_then(|described| window_to_pb(described.window));
@@ -196,19 +196,19 @@ pub(crate) fn head_response_to_pb(response: &Result<Described<StreamMetadata>, H
 /// [`Malformed`] if the response is invalid.
 pub(crate) fn head_response_from_pb(
     reply: pb::HeadReply,
-) -> Result<Result<Described<StreamMetadata>, HeadFailure>, Malformed> {
+) -> Result<Result<Described<StreamMetadata>, HeadError>, Malformed> {
     use pb::head_reply::Reply;
     let mut stream = Described::new((), window_from_pb(reply.window)?, maybe_offset(reply.snapshot)?);
     stream.writer_timeout = reply.writer_timeout;
     stream.is_abandoned = reply.is_abandoned;
     let result = match reply.reply.ok_or(Malformed)? {
         Reply::Metadata(metadata) => Ok(metadata_from_pb(&metadata)?),
-        Reply::Failed(failure) => Err(HeadFailure::from_pb(&failure)?),
+        Reply::Failed(failure) => Err(HeadError::from_pb(&failure)?),
     };
     Ok(result.map(|value| stream.with(value)))
 }
 
-pub(crate) fn list_response_to_pb(response: Result<ListPage, StreamFault>) -> pb::ListReply {
+pub(crate) fn list_response_to_pb(response: Result<ListPage, Fault>) -> pb::ListReply {
     match response {
         Ok(page) => pb::ListReply {
             streams: page.streams.iter().map(summary_to_pb).collect(),
@@ -251,9 +251,9 @@ fn summary_to_pb(summary: &StreamSummary) -> pb::Summary {
 
 /// # Errors
 /// [`Malformed`] if the response is invalid.
-pub(crate) fn list_response_from_pb(reply: pb::ListReply) -> Result<Result<ListPage, StreamFault>, Malformed> {
+pub(crate) fn list_response_from_pb(reply: pb::ListReply) -> Result<Result<ListPage, Fault>, Malformed> {
     if let Some(failure) = &reply.failed {
-        return Ok(Err(StreamFault::from_pb(failure)?));
+        return Ok(Err(Fault::from_pb(failure)?));
     }
     let summary = |summary: pb::Summary| {
         Ok(StreamSummary {

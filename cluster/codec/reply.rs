@@ -8,7 +8,7 @@ use weir_proto::entry as pb;
 use weir_proto::entry::outcome::Outcome as Tag;
 use weir_protocol::import::Imported;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Appended, CreateStreamResult, Created, DeleteFailure, ProducerAck, Unmet};
+use weir_protocol::{Appended, CreateStreamResult, Created, DeleteError, ProducerAck, Unmet};
 use weir_storage::Probed;
 use weir_storage::command::{Command, Expired, Refusal, Reply, Target, WriteReply};
 
@@ -126,10 +126,8 @@ fn decode(outcome: pb::Outcome, target: Target) -> Result<Option<Reply>, Malform
         Tag::Appended(appended) => Reply::Append(target.reply(Ok(appended_from_pb(&appended)?))),
         Tag::AppendFailed(failure) => Reply::Append(target.reply(Err(Failure::from_pb(&failure)?))),
         Tag::Deleted(_) => Reply::Delete(target.reply(Ok(()))),
-        Tag::DeleteFailed(failure) => match DeleteFailure::from_pb(&failure)? {
-            DeleteFailure::Fault(fault) if FaultReason::WrongGroup.caused(&fault) => {
-                Reply::Refused(Refusal::WrongGroup)
-            }
+        Tag::DeleteFailed(failure) => match DeleteError::from_pb(&failure)? {
+            DeleteError::Fault(fault) if FaultReason::WrongGroup.caused(&fault) => Reply::Refused(Refusal::WrongGroup),
             error => Reply::Delete(target.reply(Err(error))),
         },
         Tag::Trimmed(earliest) => Reply::Trim(target.reply(Ok(offset(earliest)?))),

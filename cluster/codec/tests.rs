@@ -9,9 +9,9 @@ use weir_proto::entry as pb;
 use weir_protocol::import::{Imported, Part};
 use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{
-    Append, AppendFailure, Appended, ContentType, Create, CreateFailure, CreateStreamResult, Created, DeleteFailure,
+    Append, AppendError, Appended, ContentType, Create, CreateError, CreateStreamResult, Created, DeleteError,
     ForkRequest, Incarnation, Lifetime, Offset, Payload, Precondition, ProducerAck, ProducerHeaders, StreamName,
-    StreamSeq, Timestamp, TrimFailure, Unmet,
+    StreamSeq, Timestamp, TrimError, Unmet,
 };
 use weir_storage::command::{self, Command, Expired, Refusal, Reply, Retain, Target};
 use weir_storage::features::{retention, split, tier};
@@ -192,7 +192,7 @@ fn commands() -> BTreeMap<&'static str, Command> {
 /// The first word of a label names the command.
 fn replies() -> Vec<(String, Reply)> {
     let found = Target::Checked(Some(INCARNATION));
-    let held = || CreateFailure::NameHeld;
+    let held = || CreateError::NameHeld;
     let imported = Imported::new(offset(1), true);
     let probed = Probed {
         exists: true,
@@ -248,7 +248,7 @@ fn replies() -> Vec<(String, Reply)> {
     for mismatch in Mismatch::ALL {
         replies.push((
             format!("create {mismatch:?}"),
-            failed(CreateFailure::ConfigMismatch(*mismatch)),
+            failed(CreateError::ConfigMismatch(*mismatch)),
         ));
     }
     replies
@@ -272,16 +272,13 @@ fn write_replies(target: Target) -> [(&'static str, Reply); 8] {
     };
     [
         ("create done", Reply::Create(target.reply(Ok(created)))),
-        (
-            "create failed",
-            Reply::Create(target.reply(Err(CreateFailure::TooLong))),
-        ),
+        ("create failed", Reply::Create(target.reply(Err(CreateError::TooLong)))),
         ("append done", Reply::Append(target.reply(Ok(appended)))),
-        ("append failed", Reply::Append(target.reply(Err(AppendFailure::Gone)))),
+        ("append failed", Reply::Append(target.reply(Err(AppendError::Gone)))),
         ("delete done", Reply::Delete(target.reply(Ok(())))),
-        ("delete failed", Reply::Delete(target.reply(Err(DeleteFailure::Gone)))),
+        ("delete failed", Reply::Delete(target.reply(Err(DeleteError::Gone)))),
         ("trim done", Reply::Trim(target.reply(Ok(offset(1))))),
-        ("trim failed", Reply::Trim(target.reply(Err(TrimFailure::Gone)))),
+        ("trim failed", Reply::Trim(target.reply(Err(TrimError::Gone)))),
     ]
 }
 

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::{LogRoom, rest};
 use weir_journal::{Capacity, Disk, DiskFile, Metadata};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 
 use super::damage::JOURNAL_DIR;
 use super::memory::MemoryDisk;
@@ -240,9 +240,9 @@ impl DiskSpace {
     }
 
     /// Names the memory in a refusal for lack of space, if that is what is full.
-    pub(crate) fn explain(&self, fault: StreamFault) -> StreamFault {
+    pub(crate) fn explain(&self, fault: Fault) -> Fault {
         match fault {
-            StreamFault::StorageFull if self.is_memory() => StreamFault::MemoryFull,
+            Fault::StorageFull if self.is_memory() => Fault::MemoryFull,
             other => other,
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::time::sleep;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 use weir_storage::StorageError;
 use weir_subscription::{Code, SubscriptionFailure};
@@ -24,7 +24,7 @@ pub(super) enum EraseError {
     #[error("{0}")]
     Prevented(&'static str),
     #[error(transparent)]
-    Group(#[from] StreamFault),
+    Group(#[from] Fault),
     #[error(transparent)]
     Subscription(#[from] SubscriptionFailure),
     #[error(transparent)]
@@ -47,7 +47,7 @@ impl EraseError {
 }
 
 pub(super) const DAMAGED: EraseError = EraseError::Prevented("its replica is damaged");
-pub(super) const REPLACED: StreamFault = FaultReason::StoreReplaced.fault();
+pub(super) const REPLACED: Fault = FaultReason::StoreReplaced.fault();
 
 /// Repeats a part while its errors are transient.
 pub(super) async fn retried<T, F: Future<Output = Result<T, EraseError>>>(

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::Replica;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 
 use super::error::{EraseError, REPLACED, retried};
@@ -66,7 +66,7 @@ impl Eraser {
         checkpoint_until(is_purged, || meta.checkpointer.checkpoint()).await
     }
 
-    async fn applied_by_leader(&self, meta: &Replica) -> Result<u64, StreamFault> {
+    async fn applied_by_leader(&self, meta: &Replica) -> Result<u64, Fault> {
         let own = meta.observer.status();
         if own.is_leader {
             return Ok(own.applied);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use weir_protocol::{Consistency, StreamFault};
+use weir_protocol::{Consistency, Fault};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, ObjectId};
@@ -75,7 +75,7 @@ impl Eraser {
         // A split's child would inherit the time of this erasure.
         let lease = Lease::read(group, Consistency::Linearizable).await?;
         if let Some(holder) = lease.blocker(Work::Erasure) {
-            return Err(StreamFault::from(holder).into());
+            return Err(Fault::from(holder).into());
         }
         // Objects of other clusters may have erased bytes, and no scrub may have counted them yet.
         let unknown_objects = tier.sweep_all().await?;
@@ -109,7 +109,7 @@ async fn delete_dead(
         if left.len() < count {
             progressed_at = Instant::now();
         } else if progressed_at.elapsed() >= DELETE_TIMEOUT {
-            return Err(StreamFault::from(Holder::Backup).into());
+            return Err(Fault::from(Holder::Backup).into());
         }
         sleep(HOUSEKEEPING_INTERVAL / 4).await;
     }

@@ -17,7 +17,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::{Consistency, StreamFault, StreamName, Timestamp};
+use weir_protocol::{Consistency, Fault, StreamName, Timestamp};
 use weir_storage::contract::Storage;
 use weir_storage::features::subscriptions;
 use weir_storage::{MAX_FORK_DEPTH, Moment, StorageError};
@@ -50,7 +50,7 @@ pub(crate) enum PendingError {
     #[error("group {0} has not notified the other groups of its deleted streams yet")]
     Delivery(u64),
     #[error("a group that may still refer to deleted streams does not respond: {0}")]
-    Group(#[from] StreamFault),
+    Group(#[from] Fault),
 }
 
 #[derive(Clone, Copy, prost::Message)]
@@ -118,9 +118,8 @@ async fn await_rounds(router: &Router, erasure_began: Option<Instant>) -> Result
     }
 }
 
-async fn read_round(router: &Router, request: Request) -> Result<Round, StreamFault> {
-    let read =
-        |group: Arc<Group>| async move { Ok::<_, StreamFault>((group.id(), pending_drops(&group, request).await?)) };
+async fn read_round(router: &Router, request: Request) -> Result<Round, Fault> {
+    let read = |group: Arc<Group>| async move { Ok::<_, Fault>((group.id(), pending_drops(&group, request).await?)) };
     let read_all = |groups: Vec<Arc<Group>>| try_join_all(groups.into_iter().map(read));
     let round = router
         .on_all(Client::node(), Consistency::Linearizable, read_all)
@@ -128,7 +127,7 @@ async fn read_round(router: &Router, request: Request) -> Result<Round, StreamFa
     Ok(round.into_iter().collect())
 }
 
-async fn pending_drops(group: &Group, request: Request) -> Result<PendingDrops, StreamFault> {
+async fn pending_drops(group: &Group, request: Request) -> Result<PendingDrops, Fault> {
     let result = pending_drops_local(group, request).await;
     let remote = |_| {
         group
@@ -145,7 +144,7 @@ pub(crate) async fn serve_pending_drops(group: &Group, body: Bytes) -> Result<(S
     Ok(plain_reply(pending_drops_local(group, Request::decode(body)?).await))
 }
 
-async fn pending_drops_local(group: &Group, request: Request) -> Result<PendingDrops, StreamFault> {
+async fn pending_drops_local(group: &Group, request: Request) -> Result<PendingDrops, Fault> {
     let machine = Arc::clone(&group.host.local().ok_or(NOT_SERVING)?.machine);
     let read = move |store: &dyn Storage, now: Moment| {
         // Reads causes before their effects: if work completes before one read, a later read finds its effect.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use weir_budget::{Client, Pool, Reservation};
-use weir_protocol::{Offset, StreamFault};
+use weir_protocol::{Fault, Offset};
 use weir_storage::RemoteRange;
 
 /// The memory of a range beside its source's name, with that of the run which it adds to the response.
@@ -45,7 +45,7 @@ impl Ancestry {
     }
 
     /// Goes on to a range that the current source has inherited. It does not wait for memory, as it holds some.
-    pub(super) fn descend(&mut self, range: RemoteRange) -> Result<(), StreamFault> {
+    pub(super) fn descend(&mut self, range: RemoteRange) -> Result<(), Fault> {
         let left = std::mem::replace(&mut self.current, range);
         if self.current.until.position() >= left.until.position().min(self.limit) {
             // The read does not come back to it.
@@ -53,7 +53,7 @@ impl Ancestry {
         }
         self.bytes += RANGE_BYTES + left.source.as_str().len() as u64;
         let reserved = self.memory.resize(self.bytes.saturating_sub(UNRESERVED_BYTES));
-        reserved.map_err(|_| StreamFault::Overloaded)?;
+        reserved.map_err(|_| Fault::Overloaded)?;
         self.later.push(left);
         Ok(())
     }
@@ -93,7 +93,7 @@ mod tests {
             walked.map(|()| ancestry)
         };
         let first = walk().unwrap();
-        assert_eq!(walk().err(), Some(StreamFault::Overloaded));
+        assert_eq!(walk().err(), Some(Fault::Overloaded));
         drop(first);
         assert!(walk().is_ok());
     }

@@ -8,29 +8,29 @@ use tokio::time::timeout;
 use weir_budget::{Client, Reservation};
 use weir_protocol::api::HeldRead;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, CreateFailure, ForkRequest, Offset, Read, ReadFailure, ReadFrom, StreamFault};
+use weir_protocol::{Consistency, CreateError, Fault, ForkRequest, Offset, Read, ReadError, ReadFrom};
 use weir_storage::Boundary;
 
 use super::Forks;
 use crate::limits::{BOUNDARY_PAGE_MEMORY_BYTES, BOUNDARY_READ_BYTES, BOUNDARY_TIMEOUT, READ_TIMEOUT};
 
-const TIMED_OUT: StreamFault = FaultReason::BoundaryTimedOut.fault();
-const SOURCE_RECREATED: StreamFault = FaultReason::SourceRecreated.fault();
+const TIMED_OUT: Fault = FaultReason::BoundaryTimedOut.fault();
+const SOURCE_RECREATED: Fault = FaultReason::SourceRecreated.fault();
 
 impl Forks {
     /// Finds the boundary of a fork at a given offset. The rules for boundaries are in `src/storage/rules/fork`.
-    pub(super) async fn boundary(&self, client: &Client, request: &ForkRequest) -> Result<Boundary, CreateFailure> {
+    pub(super) async fn boundary(&self, client: &Client, request: &ForkRequest) -> Result<Boundary, CreateError> {
         let result = timeout(BOUNDARY_TIMEOUT, self.find_boundary(client, request)).await;
         result.unwrap_or(Err(TIMED_OUT.into()))
     }
 
-    async fn find_boundary(&self, client: &Client, request: &ForkRequest) -> Result<Boundary, CreateFailure> {
+    async fn find_boundary(&self, client: &Client, request: &ForkRequest) -> Result<Boundary, CreateError> {
         let Some(anchor) = request.offset else {
             // Without an offset, the fork leaves its source at the tail. No other group has data there, unless the source
             // was created anew between the two commands.
             return Err(SOURCE_RECREATED.into());
         };
-        let overshoot = CreateFailure::ForkSubOffsetOvershoot;
+        let overshoot = CreateError::ForkSubOffsetOvershoot;
         let (mut page, mut memory) = self.source_page(client, request, anchor).await?;
         let source_id = page.incarnation.id;
         let is_json = page.content_type.is_json();
@@ -71,12 +71,12 @@ impl Forks {
         client: &Client,
         request: &ForkRequest,
         from: Offset,
-    ) -> Result<(HeldRead, Reservation), CreateFailure> {
+    ) -> Result<(HeldRead, Reservation), CreateError> {
         let reserved = timeout(
             READ_TIMEOUT,
             self.boundary_pages.reserve(client, BOUNDARY_PAGE_MEMORY_BYTES),
         );
-        let memory = reserved.await.map_err(|_| StreamFault::Overloaded)?;
+        let memory = reserved.await.map_err(|_| Fault::Overloaded)?;
         let read = Read {
             from: ReadFrom::At(from),
             max_bytes: BOUNDARY_READ_BYTES,
@@ -85,13 +85,13 @@ impl Forks {
         };
         let page = self.read(client, &request.source, read).await;
         page.map(|page| (page, memory)).map_err(|error| match error {
-            ReadFailure::NotFound => CreateFailure::SourceNotFound,
-            ReadFailure::Gone => CreateFailure::SourceGone,
-            ReadFailure::OffsetBeyondTail => CreateFailure::ForkOffsetBeyondTail,
-            ReadFailure::OffsetInvalid => CreateFailure::ForkOffsetInvalid,
-            ReadFailure::OffsetTrimmed(earliest) => CreateFailure::ForkOffsetTrimmed(earliest),
-            ReadFailure::Elsewhere => SOURCE_RECREATED.into(),
-            ReadFailure::Fault(fault) => fault.into(),
+            ReadError::NotFound => CreateError::SourceNotFound,
+            ReadError::Gone => CreateError::SourceGone,
+            ReadError::OffsetBeyondTail => CreateError::ForkOffsetBeyondTail,
+            ReadError::OffsetInvalid => CreateError::ForkOffsetInvalid,
+            ReadError::OffsetTrimmed(earliest) => CreateError::ForkOffsetTrimmed(earliest),
+            ReadError::Elsewhere => SOURCE_RECREATED.into(),
+            ReadError::Fault(fault) => fault.into(),
         })
     }
 }

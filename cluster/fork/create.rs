@@ -5,8 +5,8 @@ use std::sync::Arc;
 use weir_budget::Client;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{
-    Consistency, ContentType, Create, CreateFailure, CreateStreamResult, Created, Described, ForkRequest, HeadFailure,
-    Offset, StreamFault, StreamMetadata, StreamName, WriteOptions, Written,
+    Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, Described, Fault, ForkRequest,
+    HeadError, Offset, StreamMetadata, StreamName, WriteOptions, Written,
 };
 use weir_storage::command::{self, Release, Retain, RetainSource, unconditional};
 use weir_storage::{Reference, ResolvedOrigin, Retained};
@@ -15,7 +15,7 @@ use super::Forks;
 use crate::group::Group;
 use crate::limits::{NEAR_BYTES, NEAR_SUB_OFFSET, RELEASE_WAIT};
 
-const SOURCE_CHANGED: StreamFault = FaultReason::SourceChanged.fault();
+const SOURCE_CHANGED: Fault = FaultReason::SourceChanged.fault();
 
 impl Forks {
     /// Creates a fork, or confirms that it exists.
@@ -26,12 +26,12 @@ impl Forks {
         create: Create,
         options: WriteOptions,
         request: &ForkRequest,
-    ) -> Result<Written<Created>, CreateFailure> {
+    ) -> Result<Written<Created>, CreateError> {
         let mut deadline = crate::replicas::RerouteDeadline::default();
         loop {
             match self.create_once(client, name, create.clone(), options, request).await {
                 // A split that this node's routing table lacks has put the fork and its source into different groups.
-                Err(CreateFailure::Fault(fault)) if FaultReason::SourceMoved.caused(&fault) => {
+                Err(CreateError::Fault(fault)) if FaultReason::SourceMoved.caused(&fault) => {
                     self.router.await_table(&mut deadline).await?
                 }
                 result => return result,
@@ -46,7 +46,7 @@ impl Forks {
         create: Create,
         options: WriteOptions,
         request: &ForkRequest,
-    ) -> Result<Written<Created>, CreateFailure> {
+    ) -> Result<Written<Created>, CreateError> {
         if self.router.group(name)?.id() == self.router.group(&request.source)?.id() {
             return self
                 .create_in_source_group(client, name, create, options, request)
@@ -58,7 +58,7 @@ impl Forks {
                 .await
             {
                 // The stream was deleted meanwhile.
-                Err(CreateFailure::Elsewhere) => {}
+                Err(CreateError::Elsewhere) => {}
                 response => return response,
             }
         }
@@ -98,7 +98,7 @@ impl Forks {
         create: Create,
         options: WriteOptions,
         request: &ForkRequest,
-    ) -> Result<Written<Created>, CreateFailure> {
+    ) -> Result<Written<Created>, CreateError> {
         // An existing fork is recognized by its request alone, without a boundary.
         if !self.is_far(client, &create, request).await? || self.is_taken(client, name).await? {
             let fork = command::Create::new(name.clone(), create.clone());
@@ -108,7 +108,7 @@ impl Forks {
                 .await
                 .map_err(unconditional)
             {
-                Err(CreateFailure::Elsewhere) => {}
+                Err(CreateError::Elsewhere) => {}
                 response => return response,
             }
         }
@@ -117,37 +117,32 @@ impl Forks {
             .create_with_origin(client, name, create, options, ResolvedOrigin::Boundary(boundary))
             .await
         {
-            Err(CreateFailure::Elsewhere) => Err(SOURCE_CHANGED.into()),
+            Err(CreateError::Elsewhere) => Err(SOURCE_CHANGED.into()),
             response => response,
         }
     }
 
     /// A stream's id and snapshot, if it has one.
-    async fn snapshot_of(&self, client: &Client, name: &StreamName) -> Result<Option<(u64, Offset)>, StreamFault> {
+    async fn snapshot_of(&self, client: &Client, name: &StreamName) -> Result<Option<(u64, Offset)>, Fault> {
         match self.head(client, name).await {
             Ok(stream) => Ok(stream.snapshot.map(|snapshot| (stream.incarnation.id, snapshot))),
-            Err(HeadFailure::NotFound | HeadFailure::Gone) => Ok(None),
-            Err(HeadFailure::Fault(fault)) => Err(fault),
+            Err(HeadError::NotFound | HeadError::Gone) => Ok(None),
+            Err(HeadError::Fault(fault)) => Err(fault),
         }
     }
 
     /// Whether the name is in use, also by a deleted stream that is kept for its forks.
-    async fn is_taken(&self, client: &Client, name: &StreamName) -> Result<bool, StreamFault> {
+    async fn is_taken(&self, client: &Client, name: &StreamName) -> Result<bool, Fault> {
         match self.head(client, name).await {
-            Ok(_) | Err(HeadFailure::Gone) => Ok(true),
-            Err(HeadFailure::NotFound) => Ok(false),
-            Err(HeadFailure::Fault(fault)) => Err(fault),
+            Ok(_) | Err(HeadError::Gone) => Ok(true),
+            Err(HeadError::NotFound) => Ok(false),
+            Err(HeadError::Fault(fault)) => Err(fault),
         }
     }
 
     /// Whether the boundary may be so far away that it is found by reading, before the fork is proposed. Otherwise, every
     /// replica would go through the messages while it applies the fork, and hold up other writes.
-    pub(super) async fn is_far(
-        &self,
-        client: &Client,
-        create: &Create,
-        request: &ForkRequest,
-    ) -> Result<bool, StreamFault> {
+    pub(super) async fn is_far(&self, client: &Client, create: &Create, request: &ForkRequest) -> Result<bool, Fault> {
         let (Some(anchor), 1..) = (request.offset, request.sub_offset) else {
             return Ok(false);
         };
@@ -164,12 +159,12 @@ impl Forks {
             // The state machine refuses that before it looks at any offset.
             Ok(source) if differs(&source.content_type) => Ok(false),
             Ok(source) => Ok(source.next_offset.position().saturating_sub(anchor.position()) > NEAR_BYTES),
-            Err(HeadFailure::NotFound | HeadFailure::Gone) => Ok(false),
-            Err(HeadFailure::Fault(fault)) => Err(fault),
+            Err(HeadError::NotFound | HeadError::Gone) => Ok(false),
+            Err(HeadError::Fault(fault)) => Err(fault),
         }
     }
 
-    async fn head(&self, client: &Client, name: &StreamName) -> Result<Described<StreamMetadata>, HeadFailure> {
+    async fn head(&self, client: &Client, name: &StreamName) -> Result<Described<StreamMetadata>, HeadError> {
         let head = |group: Arc<Group>| async move { group.reader.head(client, name, Consistency::Linearizable).await };
         self.router.on(name, head).await
     }
@@ -182,7 +177,7 @@ impl Forks {
         create: &Create,
         request: &ForkRequest,
         fork_id: u64,
-    ) -> Result<(Retained, Offset), CreateFailure> {
+    ) -> Result<(Retained, Offset), CreateError> {
         let mut retain = Retain {
             request: request.clone(),
             content_type: create.content_type.clone(),
@@ -193,18 +188,18 @@ impl Forks {
         };
         if !self.is_far(client, create, request).await? {
             match self.propose_retain(client, retain.clone()).await {
-                Err(CreateFailure::Elsewhere) => {}
+                Err(CreateError::Elsewhere) => {}
                 response => return response,
             }
         }
         retain.boundary = Some(self.boundary(client, request).await?);
         match self.propose_retain(client, retain).await {
-            Err(CreateFailure::Elsewhere) => Err(SOURCE_CHANGED.into()),
+            Err(CreateError::Elsewhere) => Err(SOURCE_CHANGED.into()),
             response => response,
         }
     }
 
-    async fn propose_retain(&self, client: &Client, retain: Retain) -> Result<(Retained, Offset), CreateFailure> {
+    async fn propose_retain(&self, client: &Client, retain: Retain) -> Result<(Retained, Offset), CreateError> {
         let source = retain.request.source.clone();
         // The fork's group checks the time limit, by its own clock.
         let fork_time = Some(self.router.group(&retain.fork)?.reader.ask_steady(client).await?);
@@ -215,7 +210,7 @@ impl Forks {
         {
             Ok(result) => result,
             // Whether or not the source is retained, the fork was certainly not created.
-            Err(StreamFault::OutcomeUnknown) => Err(FaultReason::SourceUnavailable.fault().into()),
+            Err(Fault::OutcomeUnknown) => Err(FaultReason::SourceUnavailable.fault().into()),
             Err(fault) => Err(fault.into()),
         }
     }
@@ -228,7 +223,7 @@ impl Forks {
         create: Create,
         options: WriteOptions,
         origin: ResolvedOrigin,
-    ) -> Result<Written<Created>, CreateFailure> {
+    ) -> Result<Written<Created>, CreateError> {
         let mut fork = command::Create::new(name.clone(), create);
         fork.origin = Some(origin);
         self.router
@@ -238,17 +233,17 @@ impl Forks {
     }
 
     /// Last step, if no fork was created or the fork is gone: releases the source.
-    pub(super) async fn release(&self, client: &Client, reference: Reference) -> Result<(), StreamFault> {
+    pub(super) async fn release(&self, client: &Client, reference: Reference) -> Result<(), Fault> {
         let source = reference.source.clone();
         self.router.propose(client, &source, Release(reference)).await
     }
 }
 
 /// Whether a create has certainly created nothing, and never will.
-fn created_nothing(result: &Result<Written<Created>, CreateFailure>) -> bool {
+fn created_nothing(result: &Result<Written<Created>, CreateError>) -> bool {
     match result {
         Ok(created) => created.result.status == CreateStreamResult::AlreadyExists,
-        Err(CreateFailure::Fault(StreamFault::OutcomeUnknown | StreamFault::Storage(_))) => false,
+        Err(CreateError::Fault(Fault::OutcomeUnknown | Fault::Storage(_))) => false,
         Err(_) => true,
     }
 }

@@ -2,7 +2,7 @@
 
 use weir_budget::Client;
 use weir_protocol::{
-    Consistency, Create, CreateFailure, Created, ForkRequest, HeadFailure, Lifetime, StreamName, WriteOptions, Written,
+    Consistency, Create, CreateError, Created, ForkRequest, HeadError, Lifetime, StreamName, WriteOptions, Written,
 };
 use weir_storage::command::{self, unconditional};
 use weir_storage::{Boundary, Reference, ResolvedOrigin, Retained};
@@ -18,16 +18,16 @@ impl Forks {
         create: Create,
         options: WriteOptions,
         request: &ForkRequest,
-    ) -> Result<Written<Created>, CreateFailure> {
+    ) -> Result<Written<Created>, CreateError> {
         let source = self.router.group(&request.source)?;
         let head = source
             .reader
             .head(client, &request.source, Consistency::Linearizable)
             .await;
         let head = head.map_err(|error| match error {
-            HeadFailure::NotFound => CreateFailure::SourceNotFound,
-            HeadFailure::Gone => CreateFailure::SourceGone,
-            HeadFailure::Fault(fault) => fault.into(),
+            HeadError::NotFound => CreateError::SourceNotFound,
+            HeadError::Gone => CreateError::SourceGone,
+            HeadError::Fault(fault) => fault.into(),
         })?;
         let request = ForkRequest {
             offset: Some(request.offset.unwrap_or(head.next_offset)),

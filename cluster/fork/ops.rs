@@ -5,7 +5,7 @@ use prost::Message as _;
 use weir_budget::{Client, Held};
 use weir_consensus::peer::{MemoryPermit, Method, Status};
 use weir_proto::entry as pb;
-use weir_protocol::{Consistency, Offset, ReadFailure, StreamFault};
+use weir_protocol::{Consistency, Fault, Offset, ReadError};
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::Blocks;
 use weir_storage::{Fetched, RemoteRange};
@@ -25,7 +25,7 @@ pub(super) async fn fetch(
     from: Offset,
     max_bytes: u64,
     permit: &mut MemoryPermit,
-) -> Result<Held<Fetched>, ReadFailure> {
+) -> Result<Held<Fetched>, ReadError> {
     let result = fetch_local(client, group, range, from, max_bytes, permit).await;
     let remote = |_| async {
         let request = fetch_to_pb(range, from, max_bytes);
@@ -47,7 +47,7 @@ async fn fetch_local(
     from: Offset,
     max_bytes: u64,
     permit: &mut MemoryPermit,
-) -> Result<Held<Fetched>, ReadFailure> {
+) -> Result<Held<Fetched>, ReadError> {
     group.host.serving().ok_or(NOT_SERVING)?;
     permit.acquire(max_bytes).await?;
     let fetched = fetch_from_store(client, group, range, from, max_bytes, permit).await?;
@@ -58,7 +58,7 @@ async fn fetch_local(
     group.reader.barrier.pass().await?;
     permit.acquire(max_bytes).await?;
     match fetch_from_store(client, group, range, from, max_bytes, permit).await? {
-        fetched if *fetched == Fetched::Behind => Err(StreamFault::Storage(MISSING.to_owned()).into()),
+        fetched if *fetched == Fetched::Behind => Err(Fault::Storage(MISSING.to_owned()).into()),
         fetched => Ok(fetched),
     }
 }
@@ -70,7 +70,7 @@ async fn fetch_from_store(
     from: Offset,
     max_bytes: u64,
     permit: &mut MemoryPermit,
-) -> Result<Held<Fetched>, ReadFailure> {
+) -> Result<Held<Fetched>, ReadError> {
     let local = group.host.local().ok_or(NOT_SERVING)?;
     let range = range.clone();
     let fetch = move |storage: &dyn Storage, blocks: &Blocks| {

@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use weir_budget::Client;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, Offset, StreamFault};
+use weir_protocol::{Consistency, Fault, Offset};
 use weir_storage::contract::Storage;
 use weir_storage::{RETAINED_FOR_MS, Reference, ReferencePage};
 
@@ -26,7 +26,7 @@ const DECISION_TIMEOUT: Duration = Duration::from_millis(2 * RETAINED_FOR_MS);
 impl Forks {
     /// Releases the references that keep deleted or trimmed data of a group for forks that do not exist. Returns whether there
     /// were any.
-    pub(crate) async fn release_orphans(&self, group: &Group) -> Result<bool, StreamFault> {
+    pub(crate) async fn release_orphans(&self, group: &Group) -> Result<bool, Fault> {
         let began = Instant::now();
         let mut has_released = false;
         let references = references_to_dropped(group).await?;
@@ -56,7 +56,7 @@ impl Forks {
     }
 
     /// Returns the references whose forks do not exist now.
-    async fn without_forks(&self, references: Vec<Reference>) -> Result<Vec<Reference>, StreamFault> {
+    async fn without_forks(&self, references: Vec<Reference>) -> Result<Vec<Reference>, Fault> {
         let check = |reference: Reference| async move {
             // A read is cheaper than a probe, but does not show tombstones.
             let name = &reference.fork;
@@ -73,7 +73,7 @@ impl Forks {
 }
 
 /// The references to streams that are deleted, expired or trimmed.
-async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, StreamFault> {
+async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, Fault> {
     let mut references = Vec::new();
     let mut after = None;
     let now = group.host.now();

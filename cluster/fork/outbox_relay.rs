@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use weir_budget::Client;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::command::{Acknowledge, Probe};
 use weir_storage::{Probed, Reference, ReferenceCursor};
 
@@ -76,7 +76,7 @@ async fn round(forks: Arc<Forks>, group: Arc<Group>, probes: bool) -> Duration {
 
 impl Forks {
     /// Sends the releases in a group's outbox, until it is empty.
-    pub(super) async fn relay_outbox(&self, group: &Group) -> Result<(), StreamFault> {
+    pub(super) async fn relay_outbox(&self, group: &Group) -> Result<(), Fault> {
         loop {
             let references = group
                 .host
@@ -96,19 +96,19 @@ impl Forks {
         }
     }
 
-    async fn relay_release(&self, group: &Group, reference: Reference) -> Result<(), StreamFault> {
+    async fn relay_release(&self, group: &Group, reference: Reference) -> Result<(), Fault> {
         let fork_id = reference.fork_id;
         self.release(Client::node(), reference).await?;
         self.acknowledge_release(group, fork_id).await
     }
 
     /// Removes a completed release from the outbox of the fork's group.
-    pub(super) async fn acknowledge_release(&self, group: &Group, fork_id: u64) -> Result<(), StreamFault> {
+    pub(super) async fn acknowledge_release(&self, group: &Group, fork_id: u64) -> Result<(), Fault> {
         group.writer.propose(Client::node(), Acknowledge { fork_id }).await
     }
 
     /// Checks some of the references to a group's streams, and releases those without a fork.
-    pub(super) async fn reconcile(&self, group: &Group) -> Result<(), StreamFault> {
+    pub(super) async fn reconcile(&self, group: &Group) -> Result<(), Fault> {
         let after = self.relay.progress().cursors.remove(&group.id());
         let page = group
             .host
@@ -131,7 +131,7 @@ impl Forks {
     }
 
     /// Releases a reference if its fork does not exist and can no longer be created. Skips a recent reference.
-    async fn release_if_orphaned(&self, reference: Reference) -> Result<(), StreamFault> {
+    async fn release_if_orphaned(&self, reference: Reference) -> Result<(), Fault> {
         let now = self
             .router
             .group(&reference.fork)?
@@ -156,7 +156,7 @@ impl Forks {
     }
 
     /// Asks the fork's group whether the fork exists.
-    pub(super) async fn probe(&self, reference: Reference) -> Result<Probed, StreamFault> {
+    pub(super) async fn probe(&self, reference: Reference) -> Result<Probed, Fault> {
         let fork = reference.fork.clone();
         self.router.propose(Client::node(), &fork, Probe(reference)).await
     }

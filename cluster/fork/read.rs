@@ -4,14 +4,14 @@ use weir_budget::{Client, Held};
 use weir_consensus::peer::MemoryPermit;
 use weir_protocol::api::HeldRead;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, Offset, Read, ReadFailure, ReadFrom, ReadResult, Run, StreamFault, StreamName};
+use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName};
 use weir_storage::Fetched;
 
 use super::ancestry::Ancestry;
 use super::{Forks, ops};
 use crate::group::Group;
 
-const RECREATED: StreamFault = FaultReason::Recreated.fault();
+const RECREATED: Fault = FaultReason::Recreated.fault();
 
 /// The part of a response that has been read so far.
 struct PartialResponse {
@@ -44,11 +44,11 @@ impl PartialResponse {
 
 impl Forks {
     /// Reads the source of a fork, including data that the source inherited itself.
-    pub(super) async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
+    pub(super) async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
         let attempt = |group: std::sync::Arc<Group>| async move {
             let mut permit = MemoryPermit::default();
             match group.reader.read(client, name, read, &mut permit).await {
-                Err(ReadFailure::Elsewhere) => self.read_inherited(client, &group, name, read, &mut permit).await,
+                Err(ReadError::Elsewhere) => self.read_inherited(client, &group, name, read, &mut permit).await,
                 response => response,
             }
         };
@@ -63,7 +63,7 @@ impl Forks {
         name: &StreamName,
         read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<HeldRead, ReadFailure> {
+    ) -> Result<HeldRead, ReadError> {
         permit.acquire_for_fork(read.max_bytes).await?;
         let inherited = group.reader.inherited(client, name, read).await?;
         let described = inherited.with(());
@@ -130,7 +130,7 @@ impl Forks {
                     }
                 }
                 // The result so far is valid. The next read reports the trim.
-                Err(ReadFailure::OffsetTrimmed(_)) => {}
+                Err(ReadError::OffsetTrimmed(_)) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -145,11 +145,11 @@ impl Forks {
         ancestry: &mut Ancestry,
         from: Offset,
         max_bytes: u64,
-    ) -> Result<(Held<Vec<Run>>, Offset), ReadFailure> {
+    ) -> Result<(Held<Vec<Run>>, Offset), ReadError> {
         loop {
             let range = ancestry.range_at(from);
             if range.is_lost() {
-                return Err(ReadFailure::Fault(StreamFault::Damaged {
+                return Err(ReadError::Fault(Fault::Damaged {
                     cause: format!(
                         "the messages that forks inherited from {} were lost in a recovery",
                         range.source

@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use weir_budget::Client;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::Inheritance;
 use weir_storage::command::{Attach, Detach};
 use weir_storage::contract::Storage;
@@ -16,7 +16,7 @@ impl Forks {
     /// Has the source of each fork in a group keep what the fork inherits. A fork whose source lacks that keeps its own bytes.
     /// Where histories conflict, so does a fork that its source does not know. Needs a local replica, and no client may write
     /// meanwhile.
-    pub(crate) async fn relink_all(&self, group: &Group, has_conflicts: bool) -> Result<(), StreamFault> {
+    pub(crate) async fn relink_all(&self, group: &Group, has_conflicts: bool) -> Result<(), Fault> {
         let mut after = None;
         loop {
             let scan = move |store: &dyn Storage| match store.replica() {
@@ -39,7 +39,7 @@ impl Forks {
         }
     }
 
-    async fn relink(&self, group: &Group, fork: Inheritance) -> Result<(), StreamFault> {
+    async fn relink(&self, group: &Group, fork: Inheritance) -> Result<(), Fault> {
         let reference = fork.reference.clone();
         if self
             .router

@@ -11,7 +11,7 @@ use weir_consensus::peer::Peers;
 use weir_consensus::raft::Rounds;
 use weir_consensus::version::Compatibility;
 use weir_journal::Journal;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::features::tier::{Blocks, Missing};
 
 use super::renewals::RenewalsByGroup;
@@ -82,7 +82,7 @@ pub(crate) trait ColdTier: Send + Sync {
         max_bytes: u64,
         deadline: Instant,
         blocks: &mut Blocks,
-    ) -> Result<bool, StreamFault>;
+    ) -> Result<bool, Fault>;
 
     /// Whether this node lacks the group's bucket, and the node of another replica has it.
     fn is_served_by_others(&self, other_replicas: &[(u64, u64)]) -> bool;

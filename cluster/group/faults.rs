@@ -6,16 +6,16 @@ use weir_budget::Held;
 use weir_consensus::peer::Status;
 use weir_consensus::raft::{LeaderHint, WriteError};
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{HasFault, StreamFault};
+use weir_protocol::{AsFault, Fault};
 
 use crate::codec::fault_to_pb;
 
-pub(crate) const UNREACHABLE: StreamFault = FaultReason::Unreachable.fault();
+pub(crate) const UNREACHABLE: Fault = FaultReason::Unreachable.fault();
 
-pub(crate) const ONE_GROUP: StreamFault = FaultReason::OneGroup.fault();
+pub(crate) const ONE_GROUP: Fault = FaultReason::OneGroup.fault();
 
 /// The local replica is missing or behind. The reader turns this into a request to another node.
-pub(crate) const NOT_SERVING: StreamFault = FaultReason::NotServing.fault();
+pub(crate) const NOT_SERVING: Fault = FaultReason::NotServing.fault();
 
 /// Why an attempt failed.
 pub(crate) enum AttemptError {
@@ -45,26 +45,26 @@ pub(super) fn not_proposed(error: &WriteError) -> AttemptError {
     }
 }
 
-pub(super) fn fault_of<T, E: HasFault>(result: &Result<T, E>) -> Option<&StreamFault> {
+pub(super) fn fault_of<T, E: AsFault>(result: &Result<T, E>) -> Option<&Fault> {
     result.as_ref().err()?.as_fault()
 }
 
 /// The response to another node's read. It is never forwarded again, as the two nodes might ask each other forever: the caller
 /// tries the next replica itself.
-pub(crate) fn read_reply<T, E: HasFault, M: prost::Message>(
+pub(crate) fn read_reply<T, E: AsFault, M: prost::Message>(
     result: Result<T, E>,
     encode: impl FnOnce(Result<T, E>) -> M,
 ) -> (Status, Bytes) {
     match fault_of(&result) {
         Some(fault) if FaultReason::NotServing.caused(fault) => (Status::WrongReplica, Bytes::new()),
         Some(fault) if FaultReason::WrongGroup.caused(fault) => (Status::WrongGroup, Bytes::new()),
-        Some(fault @ StreamFault::Damaged { .. }) => (Status::Damaged, fault_to_pb(fault).encode_to_vec().into()),
+        Some(fault @ Fault::Damaged { .. }) => (Status::Damaged, fault_to_pb(fault).encode_to_vec().into()),
         _ => (Status::Done, encode(result).encode_to_vec().into()),
     }
 }
 
 /// As [`read_reply`], for a result whose memory stays reserved until it is encoded.
-pub(crate) fn held_reply<T, E: HasFault, M: prost::Message>(
+pub(crate) fn held_reply<T, E: AsFault, M: prost::Message>(
     result: Result<Held<T>, E>,
     encode: impl FnOnce(Result<T, E>) -> M,
 ) -> (Status, Bytes) {
@@ -75,10 +75,10 @@ pub(crate) fn held_reply<T, E: HasFault, M: prost::Message>(
 }
 
 /// The response to another node's read, for a message that has no field for a fault. See [`read_reply`].
-pub(crate) fn plain_reply<M: prost::Message + Default>(result: Result<M, StreamFault>) -> (Status, Bytes) {
+pub(crate) fn plain_reply<M: prost::Message + Default>(result: Result<M, Fault>) -> (Status, Bytes) {
     match result {
         Err(fault)
-            if !matches!(fault, StreamFault::Damaged { .. })
+            if !matches!(fault, Fault::Damaged { .. })
                 && !matches!(
                     FaultReason::of(&fault),
                     Some(FaultReason::NotServing | FaultReason::WrongGroup)

@@ -2,7 +2,7 @@
 
 use tokio::time::timeout;
 use weir_budget::{Client, Held, Reservation};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::features::subscriptions::WAKE_BYTES;
 
 use super::context::NodeContext;
@@ -22,11 +22,9 @@ pub(crate) struct Bounded<T> {
 
 impl NodeContext {
     /// Waits for working memory. The caller must hold none meanwhile.
-    pub(crate) async fn reserve(&self, client: &Client, bytes: u64) -> Result<Reservation, StreamFault> {
+    pub(crate) async fn reserve(&self, client: &Client, bytes: u64) -> Result<Reservation, Fault> {
         let reserved = async { self.working_memory.reserve(client, bytes).await.admitted(bytes).await };
-        timeout(READ_TIMEOUT, reserved)
-            .await
-            .map_err(|_| StreamFault::Overloaded)
+        timeout(READ_TIMEOUT, reserved).await.map_err(|_| Fault::Overloaded)
     }
 
     /// The most memory for one result. It leaves room for small ones.
@@ -35,11 +33,11 @@ impl NodeContext {
     }
 
     /// Repeats `read` with more memory until nothing is left out, or it has [`Self::max_result_bytes`].
-    pub(crate) async fn read_bounded<T, F: Future<Output = Result<Bounded<T>, StreamFault>>>(
+    pub(crate) async fn read_bounded<T, F: Future<Output = Result<Bounded<T>, Fault>>>(
         &self,
         client: &Client,
         read: impl Fn(u64) -> F,
-    ) -> Result<Held<T>, StreamFault> {
+    ) -> Result<Held<T>, Fault> {
         let first = read(UNRESERVED_BYTES).await?;
         if !first.is_cut {
             return Ok(first.value.into());

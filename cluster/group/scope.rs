@@ -1,6 +1,6 @@
 //! The slots that a read covers.
 
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::contract::Storage;
 use weir_storage::features::split::{Phase, WRONG_GROUP};
 
@@ -15,7 +15,7 @@ pub(crate) enum Scope {
 
 impl Scope {
     /// Runs `read`, and fails with [`WRONG_GROUP`] if a split may have moved the data to another group.
-    pub(crate) fn guard<T, E: From<StreamFault>>(
+    pub(crate) fn guard<T, E: From<Fault>>(
         self,
         storage: &dyn Storage,
         read: impl FnOnce() -> Result<T, E>,
@@ -26,7 +26,7 @@ impl Scope {
         result
     }
 
-    pub(super) fn check(self, storage: &dyn Storage) -> Result<(), StreamFault> {
+    pub(super) fn check(self, storage: &dyn Storage) -> Result<(), Fault> {
         let ownership = storage.ownership();
         let has_moved = match self {
             Self::Slot(slot) => ownership.foreign.contains(slot),

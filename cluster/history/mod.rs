@@ -33,7 +33,7 @@ use weir_consensus::raft::Guards;
 use weir_meta::{EPOCH_OF_COPY, MetaState};
 use weir_proto::meta::Auth;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Feature, StreamFault};
+use weir_protocol::{Fault, Feature};
 
 pub(crate) use self::files::Files;
 pub(crate) use self::neighbours::{Facts, Neighbour, Relation, relation};
@@ -214,9 +214,9 @@ impl Standing {
     }
 
     /// Fails unless the node serves clients.
-    pub(crate) fn require_serving(&self) -> Result<(), StreamFault> {
+    pub(crate) fn require_serving(&self) -> Result<(), Fault> {
         match self.refusal() {
-            Some(reason) => Err(StreamFault::Unavailable(reason)),
+            Some(reason) => Err(Fault::Unavailable(reason)),
             None => Ok(()),
         }
     }

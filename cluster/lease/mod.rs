@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use weir_meta::{GroupId, MetaState};
 use weir_proto::control as pb;
-use weir_protocol::{Consistency, StreamFault};
+use weir_protocol::{Consistency, Fault};
 use weir_storage::features::tier;
 
 pub(crate) use self::rules::{BEING_SPLIT, Holder, Lease, Work, first_blocker};
@@ -52,7 +52,7 @@ pub(crate) struct Waiter {
 
 impl Lease {
     /// [`Lease::in_store`] of the local replica.
-    pub(crate) async fn read(group: &Group, consistency: Consistency) -> Result<Self, StreamFault> {
+    pub(crate) async fn read(group: &Group, consistency: Consistency) -> Result<Self, Fault> {
         let ownership = group.reader.ownership(consistency).await?;
         let tier = group.host.read_store(tier::state).await?;
         Ok(Self::in_store(&ownership, &tier, group.host.now().steady.as_millis()))
@@ -106,7 +106,7 @@ impl Waiter {
     }
 
     /// Waits until the work may use a group of this node.
-    pub(crate) async fn wait(self, group: &Group, timeout: Duration) -> Result<(), StreamFault> {
+    pub(crate) async fn wait(self, group: &Group, timeout: Duration) -> Result<(), Fault> {
         let deadline = Instant::now() + timeout;
         loop {
             let lease = Lease::read(group, Consistency::Eventual).await?;

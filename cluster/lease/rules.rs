@@ -1,7 +1,7 @@
 //! Who holds a group's lease, and which work waits for whom.
 
 use weir_meta::{GroupId, MetaState};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 use weir_storage::features::split::{Ownership, Phase};
 use weir_storage::features::tier;
@@ -60,9 +60,9 @@ impl Holder {
 }
 
 /// The error of work that cannot wait for a split.
-pub(crate) const BEING_SPLIT: StreamFault = FaultReason::WrongGroup.fault();
+pub(crate) const BEING_SPLIT: Fault = FaultReason::WrongGroup.fault();
 
-impl From<Holder> for StreamFault {
+impl From<Holder> for Fault {
     fn from(holder: Holder) -> Self {
         match holder {
             Holder::Split(_) => BEING_SPLIT,

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use weir_consensus::raft::Replica;
 use weir_meta::{ClusterId, Command, MetaState};
 use weir_proto::meta::{self as pb, recovered_group::Step};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_subscription::{Code, SubscriptionFailure};
 
 use crate::control::{CommandError, Commands, Reminder};
@@ -183,7 +183,7 @@ enum StepError {
     #[error("its replica is not open")]
     NotOpen,
     #[error(transparent)]
-    Group(#[from] StreamFault),
+    Group(#[from] Fault),
     #[error(transparent)]
     Slots(#[from] BuildError),
     #[error(transparent)]
@@ -201,7 +201,7 @@ impl StepError {
             Self::Group(fault)
             | Self::Tier(TierError::Group(fault))
             | Self::Slots(BuildError::Group(fault) | BuildError::Tier(TierError::Group(fault))) => {
-                matches!(fault, StreamFault::Damaged { .. })
+                matches!(fault, Fault::Damaged { .. })
             }
             Self::Slots(BuildError::Store(error)) => error.damage().is_some(),
             Self::Subscriptions(refusal) => refusal.code() == Code::Internal,

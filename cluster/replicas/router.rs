@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use tokio::time::Instant;
 use weir_budget::Client;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, HasFault, StreamFault, StreamName, slot};
+use weir_protocol::{AsFault, Consistency, Fault, StreamName, slot};
 use weir_storage::command::{Command, Operation, Reply};
 use weir_storage::features::split::WRONG_GROUP;
 
@@ -23,7 +23,7 @@ pub(crate) struct Router {
 }
 
 /// This node has not received the cluster's state yet.
-pub(crate) const NO_GROUP: StreamFault = FaultReason::NoGroup.fault();
+pub(crate) const NO_GROUP: Fault = FaultReason::NoGroup.fault();
 
 /// The deadline of a request that waits for a split. It is set at the first refusal.
 #[derive(Default)]
@@ -51,22 +51,22 @@ impl Router {
     }
 
     /// The group of a stream, as far as this node knows.
-    pub(crate) fn group(&self, name: &StreamName) -> Result<Arc<Group>, StreamFault> {
+    pub(crate) fn group(&self, name: &StreamName) -> Result<Arc<Group>, Fault> {
         self.owner(slot::of_name(name.as_str()))
     }
 
     /// The group of a subscription, or of anything else that a control path names, as far as this node knows.
-    pub(crate) fn control_group(&self, path: &str) -> Result<Arc<Group>, StreamFault> {
+    pub(crate) fn control_group(&self, path: &str) -> Result<Arc<Group>, Fault> {
         self.owner(slot::of_control_path(path))
     }
 
-    fn owner(&self, slot: u16) -> Result<Arc<Group>, StreamFault> {
+    fn owner(&self, slot: u16) -> Result<Arc<Group>, Fault> {
         let id = self.routing.owner(slot).ok_or(NO_GROUP)?;
         self.manager.group(id).ok_or(NO_GROUP)
     }
 
     /// Runs `attempt` on the group of a stream: see [`Self::on_slot`].
-    pub(crate) fn on<T, E: HasFault, F: Future<Output = Result<T, E>>>(
+    pub(crate) fn on<T, E: AsFault, F: Future<Output = Result<T, E>>>(
         &self,
         name: &StreamName,
         attempt: impl Fn(Arc<Group>) -> F,
@@ -100,7 +100,7 @@ impl Router {
         client: &Client,
         slot: u16,
         command: &Command,
-    ) -> impl Future<Output = Result<Reply, StreamFault>> {
+    ) -> impl Future<Output = Result<Reply, Fault>> {
         self.on_slot(slot, move |group| async move {
             group.writer.propose_at(client, command, None).await
         })
@@ -108,7 +108,7 @@ impl Router {
 
     /// Runs `attempt` on the slot's group, and again on its next owner if it is refused with [`WRONG_GROUP`]. A write gets that
     /// refusal from the group's log, so it was not applied there, and never will be.
-    pub(crate) async fn on_slot<T, E: HasFault, F: Future<Output = Result<T, E>>>(
+    pub(crate) async fn on_slot<T, E: AsFault, F: Future<Output = Result<T, E>>>(
         &self,
         slot: u16,
         attempt: impl Fn(Arc<Group>) -> F,
@@ -127,7 +127,7 @@ impl Router {
     }
 
     /// Waits for a new routing table, or for a moment: an aborted split gives its slots back without one.
-    pub(crate) async fn await_table(&self, deadline: &mut RerouteDeadline) -> Result<(), StreamFault> {
+    pub(crate) async fn await_table(&self, deadline: &mut RerouteDeadline) -> Result<(), Fault> {
         let now = Instant::now();
         let give_up_at = *deadline.0.get_or_insert_with(|| Instant::now() + REROUTE_TIMEOUT);
         if now >= give_up_at {
@@ -138,7 +138,7 @@ impl Router {
     }
 
     /// Waits until another attempt for a slot may succeed, after this group has refused one.
-    async fn await_owner(&self, slot: u16, refusing: u64, deadline: &mut RerouteDeadline) -> Result<(), StreamFault> {
+    async fn await_owner(&self, slot: u16, refusing: u64, deadline: &mut RerouteDeadline) -> Result<(), Fault> {
         while self.owner(slot)?.id() == refusing {
             self.await_table(deadline).await?;
             // A write that is certain to be refused would only fill the log.
@@ -150,7 +150,7 @@ impl Router {
     }
 
     /// Runs `attempt` on all groups, and repeats it until the groups confirm that together they owned every slot.
-    pub(crate) async fn on_all<T, E: HasFault, F: Future<Output = Result<T, E>>>(
+    pub(crate) async fn on_all<T, E: AsFault, F: Future<Output = Result<T, E>>>(
         &self,
         client: &Client,
         consistency: Consistency,
@@ -187,7 +187,7 @@ async fn confirm(
     groups: &[Arc<Group>],
     table_version: u64,
     consistency: Consistency,
-) -> Result<(), StreamFault> {
+) -> Result<(), Fault> {
     let confirmed = Vec::from_iter(
         groups
             .iter()

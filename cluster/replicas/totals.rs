@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::slot::SLOTS;
 use weir_storage::contract::Storage;
@@ -36,7 +36,7 @@ pub(crate) struct Round<T> {
 
 impl<T> Round<T> {
     /// Calls `read` with each group and the version of the routing table.
-    pub(crate) async fn read<F: Future<Output = Result<T, StreamFault>>>(
+    pub(crate) async fn read<F: Future<Output = Result<T, Fault>>>(
         router: &Router,
         groups: &[Arc<Group>],
         read: impl Fn(Arc<Group>, u64) -> F,
@@ -174,7 +174,7 @@ pub(crate) async fn read_local<T: Send + 'static>(
     group: &Group,
     table_version: u64,
     read: impl Fn(&dyn Storage, Moment) -> Result<T, StorageError> + Clone + Send + 'static,
-) -> Result<T, StreamFault> {
+) -> Result<T, Fault> {
     let checked = move |storage: &dyn Storage, now| {
         let value = read(storage, now)?;
         Ok(storage.ownership().check_all(table_version).map(|()| value))

@@ -2,7 +2,7 @@
 
 use weir_budget::Client;
 use weir_protocol::{
-    Append, AppendFailure, Appended, CreateFailure, Created, Precondition, StreamName, WriteOptions, WriteResult, slot,
+    Append, AppendError, Appended, CreateError, Created, Precondition, StreamName, WriteOptions, WriteResult, slot,
 };
 use weir_storage::command::{self, Command, Create, Operation};
 
@@ -32,7 +32,7 @@ impl Router {
         name: &StreamName,
         append: Append,
         options: WriteOptions,
-    ) -> impl Future<Output = WriteResult<Appended, AppendFailure>> {
+    ) -> impl Future<Output = WriteResult<Appended, AppendError>> {
         let mut append = command::Append::new(name.clone(), append);
         append.is_snapshot = options.is_snapshot;
         self.write(client, name, append, options.precondition)
@@ -45,7 +45,7 @@ impl Router {
         name: &StreamName,
         mut create: Create,
         options: WriteOptions,
-    ) -> impl Future<Output = WriteResult<Created, CreateFailure>> {
+    ) -> impl Future<Output = WriteResult<Created, CreateError>> {
         create.window.retention = options.retention;
         create.writer_timeout = options.writer_timeout;
         create.start_timeout = options.start_timeout;

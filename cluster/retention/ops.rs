@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::{Consistency, StreamFault, StreamName, Timestamp};
+use weir_protocol::{Consistency, Fault, StreamName, Timestamp};
 use weir_storage::command::Install;
 use weir_storage::contract::Storage;
 use weir_storage::features::retention::{self, Command, GroupPolicies, Sweep, Totals};
@@ -17,7 +17,7 @@ use crate::limits::{READ_TIMEOUT, SWEPT_PER_COMMAND};
 use crate::replicas::totals;
 
 /// Installs policies in a group. Returns false if the group has this revision or a later one already.
-pub(super) async fn install(group: &Group, policies: GroupPolicies) -> Result<bool, StreamFault> {
+pub(super) async fn install(group: &Group, policies: GroupPolicies) -> Result<bool, Fault> {
     let has_options = policies
         .states
         .iter()
@@ -35,7 +35,7 @@ pub(super) async fn install(group: &Group, policies: GroupPolicies) -> Result<bo
 }
 
 /// Frees the data that only deleted forks had pinned. A delete leaves that to the next sweep, by queueing it for the time 0.
-pub(crate) async fn free_unpinned(group: &Group) -> Result<(), StreamFault> {
+pub(crate) async fn free_unpinned(group: &Group) -> Result<(), Fault> {
     let due = |store: &dyn Storage| retention::due(store, Timestamp::default(), SWEPT_PER_COMMAND as usize);
     loop {
         let names = group.reader.read_after_barrier(due).await?;
@@ -57,7 +57,7 @@ pub(crate) async fn free_unpinned(group: &Group) -> Result<(), StreamFault> {
     }
 }
 
-pub(super) async fn policies(group: &Group) -> Result<GroupPolicies, StreamFault> {
+pub(super) async fn policies(group: &Group) -> Result<GroupPolicies, Fault> {
     let result = group
         .reader
         .read_in(Scope::Whole, |storage, _| retention::policies(storage))
@@ -70,7 +70,7 @@ pub(super) async fn policies(group: &Group) -> Result<GroupPolicies, StreamFault
 }
 
 /// The group's policies with their totals: see [`totals::read_local`].
-pub(super) async fn policy_totals(group: &Group, table_version: u64) -> Result<GroupPolicies, StreamFault> {
+pub(super) async fn policy_totals(group: &Group, table_version: u64) -> Result<GroupPolicies, Fault> {
     let result = totals::read_local(group, table_version, |storage, _| retention::policies(storage)).await;
     let request = TotalsRequest {
         children: Vec::new(),
@@ -115,7 +115,7 @@ pub(super) async fn child_totals(
     group: &Group,
     table_version: u64,
     children: &Arc<[String]>,
-) -> Result<Vec<Totals>, StreamFault> {
+) -> Result<Vec<Totals>, Fault> {
     let result = child_totals_local(group, table_version, Arc::clone(children)).await;
     let remote = |_| async {
         let request = TotalsRequest {
@@ -134,11 +134,7 @@ pub(super) async fn child_totals(
     Ok(reply.totals)
 }
 
-async fn child_totals_local(
-    group: &Group,
-    table_version: u64,
-    children: Arc<[String]>,
-) -> Result<ChildTotals, StreamFault> {
+async fn child_totals_local(group: &Group, table_version: u64, children: Arc<[String]>) -> Result<ChildTotals, Fault> {
     let read = move |storage: &dyn Storage, now| {
         let totals = children.iter().map(|path| retention::child_totals(storage, path, now));
         totals.collect()

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use weir_budget::Client;
 use weir_consensus::raft::next_round;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, StreamFault};
+use weir_protocol::{Consistency, Fault};
 use weir_storage::features::retention::{GroupPolicies, PolicyState, Totals};
 
 use super::ops::{self, install};
@@ -26,8 +26,8 @@ pub(crate) struct Copies {
 
 impl Copies {
     /// Reads the copies of all groups.
-    pub(crate) async fn read(router: &Router) -> Result<Self, StreamFault> {
-        let read = |group: Arc<Group>| async move { Ok::<_, StreamFault>((group.id(), ops::policies(&group).await?)) };
+    pub(crate) async fn read(router: &Router) -> Result<Self, Fault> {
+        let read = |group: Arc<Group>| async move { Ok::<_, Fault>((group.id(), ops::policies(&group).await?)) };
         let copies = router.on_all(Client::node(), Consistency::Linearizable, |groups| {
             try_join_all(groups.into_iter().map(read))
         });
@@ -80,7 +80,7 @@ impl Copies {
     }
 
     /// Installs a revision in all groups. Returns false if a concurrent change has taken its number.
-    pub(crate) async fn install(router: &Router, set: &GroupPolicies) -> Result<bool, StreamFault> {
+    pub(crate) async fn install(router: &Router, set: &GroupPolicies) -> Result<bool, Fault> {
         let home = router.control_group(weir_meta::POLICIES_PATH)?;
         let slot = weir_protocol::slot::of_control_path(weir_meta::POLICIES_PATH);
         let is_installed = router

@@ -12,7 +12,7 @@ use weir_consensus::blocking::blocking;
 use weir_consensus::peer::{Address, Method, TrafficClass};
 use weir_meta::{GroupId, Replica, Split, SplitStage};
 use weir_proto::control as pb;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::contract::Storage;
 use weir_storage::features::split::{Built, Phase};
 use weir_storage::{ChildProgress, ChildStore, StorageError};
@@ -50,7 +50,7 @@ pub(crate) enum BuildError {
     #[error(transparent)]
     Store(#[from] StorageError),
     #[error(transparent)]
-    Group(#[from] StreamFault),
+    Group(#[from] Fault),
     #[error(transparent)]
     Io(#[from] std::io::Error),
     #[error(transparent)]

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use weir_meta::{Command, MetaState, Split, SplitStage};
 use weir_proto::control as pb;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, StreamFault};
+use weir_protocol::{Consistency, Fault};
 use weir_storage::features::split as rules;
 use weir_storage::features::split::{Built, Phase, Step};
 use weir_storage::features::tier::{self, ObjectId};
@@ -48,7 +48,7 @@ const SEAL_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Error)]
 enum DriveError {
     #[error(transparent)]
-    Group(#[from] StreamFault),
+    Group(#[from] Fault),
     #[error(transparent)]
     Meta(#[from] CommandError),
     #[error(transparent)]
@@ -134,7 +134,7 @@ impl Driver<'_> {
             }
             (SplitStage::Planned(_), Some(Phase::Converting)) => {
                 match self.propose(Step::Continue(PER_COMMAND)).await {
-                    Err(damage @ StreamFault::Damaged { .. }) => self.abort(damage.to_string()).await?,
+                    Err(damage @ Fault::Damaged { .. }) => self.abort(damage.to_string()).await?,
                     result => result?,
                 }
                 return Ok(MAINTENANCE_PAUSE);
@@ -167,7 +167,7 @@ impl Driver<'_> {
         Ok(Duration::ZERO)
     }
 
-    async fn propose(&self, step: Step) -> Result<(), StreamFault> {
+    async fn propose(&self, step: Step) -> Result<(), Fault> {
         propose(&self.group, self.id, step).await
     }
 

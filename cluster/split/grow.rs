@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weir_meta::{Command, GroupId, MetaState};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 
 use super::{Splitter, slot_set};
 use crate::group::Group;
@@ -52,7 +52,7 @@ impl Splitter {
         group.host.leads() && is_large && !state.splits().requested.contains(&id) && state.check_splittable(id).is_ok()
     }
 
-    async fn request_if_even(&self, state: &MetaState, group: &Group) -> Result<(), StreamFault> {
+    async fn request_if_even(&self, state: &MetaState, group: &Group) -> Result<(), Fault> {
         let id = GroupId(group.id());
         let size = |slots: &[weir_meta::Slot]| {
             let slots = slot_set(slots);

@@ -27,7 +27,7 @@ use tokio::sync::watch;
 use weir_budget::Client;
 use weir_meta::MetaState;
 use weir_proto::control as pb;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::features::split::{Command, SlotSet, Step};
 
 pub(crate) use self::build::BuildError;
@@ -104,7 +104,7 @@ impl Splitter {
 }
 
 /// Proposes a step of the split `id`.
-async fn propose(group: &Group, id: u64, step: Step) -> Result<(), StreamFault> {
+async fn propose(group: &Group, id: u64, step: Step) -> Result<(), Fault> {
     group.writer.propose(Client::node(), Command::new(id, step)).await
 }
 

@@ -11,7 +11,7 @@ use weir_consensus::blocking::blocking;
 use weir_meta::placement::assign_slots;
 use weir_meta::{GroupId, MetaState};
 use weir_proto::meta::recovered_group::Source;
-use weir_protocol::{Consistency, StreamFault};
+use weir_protocol::{Consistency, Fault};
 use weir_storage::ChildProgress;
 use weir_storage::features::split as rules;
 use weir_storage::features::split::{Ownership, Phase, Plan, SlotSet, Step};
@@ -145,7 +145,7 @@ impl Splitter {
 }
 
 /// Finishes the group's split if it is already dropping slots, and otherwise aborts it.
-async fn end_split(group: &Group) -> Result<Ownership, StreamFault> {
+async fn end_split(group: &Group) -> Result<Ownership, Fault> {
     loop {
         let ownership = group.reader.ownership(Consistency::Linearizable).await?;
         let Some(step) = ownership.ending_step(PER_COMMAND) else {

@@ -1,7 +1,7 @@
 //! Finds the message boundary for a trim, without renewing the stream's TTL.
 
 use weir_budget::Client;
-use weir_protocol::{Consistency, Incarnation, Offset, Read, ReadFailure, ReadFrom, StreamFault, StreamName};
+use weir_protocol::{Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, StreamName};
 
 use super::ClusterStreams;
 use crate::limits::{SWEEP_LOOK_BACK_BYTES, UNRESERVED_BYTES};
@@ -25,7 +25,7 @@ pub(crate) async fn round_down(
         };
         let result = match Box::pin(streams.read(client, name, read)).await {
             // Lost data counts as one message, so that retention gets past it.
-            Err(ReadFailure::Fault(StreamFault::Damaged { resume, .. })) => return resume.map(|next| next.position()),
+            Err(ReadError::Fault(Fault::Damaged { resume, .. })) => return resume.map(|next| next.position()),
             result => result.ok()?,
         };
         (result.incarnation == incarnation && !result.is_empty()).then(|| result.next_offset.position())

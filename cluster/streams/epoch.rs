@@ -16,9 +16,9 @@ use weir_protocol::api::{Appending, HeldRead, StreamApi};
 use weir_protocol::import::{Imported, Part};
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, Consistency, Create, CreateFailure, Created, DeleteFailure, Described, HeadFailure, Incarnation,
-    ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom, StreamFault, StreamMetadata,
-    StreamName, TailWatch, TrimFailure, Unmet, WriteError, WriteOptions, WriteResult,
+    Append, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError, Incarnation,
+    ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, StreamMetadata, StreamName,
+    TailWatch, TrimError, Unmet, WriteError, WriteOptions, WriteResult,
 };
 
 use super::ClusterStreams;
@@ -46,7 +46,7 @@ impl EpochStreams {
     }
 
     /// Reads check this at their end too, as a recovery may have changed the epoch meanwhile.
-    fn require_serving(&self) -> Result<(), StreamFault> {
+    fn require_serving(&self) -> Result<(), Fault> {
         self.streams.router.context().standing.require_serving()
     }
 
@@ -76,7 +76,7 @@ impl EpochStreams {
     }
 }
 
-fn refused<E: From<StreamFault>>(fault: StreamFault) -> WriteError<E> {
+fn refused<E: From<Fault>>(fault: Fault) -> WriteError<E> {
     E::from(fault).into()
 }
 
@@ -88,7 +88,7 @@ impl StreamApi for EpochStreams {
         name: &StreamName,
         create: Create,
         mut options: WriteOptions,
-    ) -> WriteResult<Created, CreateFailure> {
+    ) -> WriteResult<Created, CreateError> {
         self.require_serving().map_err(refused)?;
         self.remove_epoch(&mut options.precondition);
         let result = self.streams.create(client, name, create, options).await;
@@ -115,7 +115,7 @@ impl StreamApi for EpochStreams {
         client: &Client,
         name: &StreamName,
         mut precondition: Precondition,
-    ) -> WriteResult<(), DeleteFailure> {
+    ) -> WriteResult<(), DeleteError> {
         self.require_serving().map_err(refused)?;
         self.remove_epoch(&mut precondition);
         let result = self.streams.delete(client, name, precondition).await;
@@ -128,21 +128,21 @@ impl StreamApi for EpochStreams {
         name: &StreamName,
         before: ReadFrom,
         mut precondition: Precondition,
-    ) -> WriteResult<Offset, TrimFailure> {
+    ) -> WriteResult<Offset, TrimError> {
         self.require_serving().map_err(refused)?;
         self.remove_epoch(&mut precondition);
         let result = self.streams.trim(client, name, before, precondition).await;
         self.with_public_incarnation(result)
     }
 
-    async fn import(&self, client: &Client, name: &StreamName, mut part: Part) -> WriteResult<Imported, CreateFailure> {
+    async fn import(&self, client: &Client, name: &StreamName, mut part: Part) -> WriteResult<Imported, CreateError> {
         self.require_serving().map_err(refused)?;
         part.incarnation = part.incarnation.map(|incarnation| self.stored_incarnation(incarnation));
         let result = self.streams.import(client, name, part).await;
         self.with_public_incarnation(result)
     }
 
-    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateFailure> {
+    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateError> {
         self.require_serving()?;
         self.streams.cancel_import(client, name, id).await
     }
@@ -152,7 +152,7 @@ impl StreamApi for EpochStreams {
         client: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadFailure> {
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         self.require_serving()?;
         let mut metadata = self.streams.head(client, name, consistency).await?;
         self.require_serving()?;
@@ -160,7 +160,7 @@ impl StreamApi for EpochStreams {
         Ok(metadata)
     }
 
-    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
+    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
         self.require_serving()?;
         let mut result = self.streams.read(client, name, read).await?;
         self.require_serving()?;
@@ -179,7 +179,7 @@ impl StreamApi for EpochStreams {
         self.streams.local_boundary(client, name, incarnation, range).await
     }
 
-    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, StreamFault> {
+    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, Fault> {
         self.require_serving()?;
         self.streams.usage(client, path).await
     }
@@ -188,7 +188,7 @@ impl StreamApi for EpochStreams {
         self.require_serving().is_err() || self.streams.is_cut_off(name)
     }
 
-    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadFailure> {
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
         self.require_serving()?;
         self.streams.watch(name).await
     }
@@ -199,7 +199,7 @@ impl StreamApi for EpochStreams {
         request: ListRequest,
         filter: &ListFilter,
         consistency: Consistency,
-    ) -> Result<Held<ListPage>, StreamFault> {
+    ) -> Result<Held<ListPage>, Fault> {
         self.require_serving()?;
         let mut page = self.streams.list(client, request, filter, consistency).await?;
         self.require_serving()?;

@@ -10,7 +10,7 @@ use weir_protocol::list_filter::merge_by_update;
 use weir_protocol::slot::SLOTS;
 use weir_protocol::usage::MAX_SCANNED_STREAMS;
 use weir_protocol::{
-    Consistency, HeadFailure, ListFilter, ListPage, ListRequest, StreamFault, StreamName, StreamSummary, Timestamp,
+    Consistency, Fault, HeadError, ListFilter, ListPage, ListRequest, StreamName, StreamSummary, Timestamp,
 };
 
 use crate::group::Group;
@@ -36,7 +36,7 @@ pub(crate) async fn page(
     request: ListRequest,
     filter: &ListFilter,
     consistency: Consistency,
-) -> Result<Held<ListPage>, StreamFault> {
+) -> Result<Held<ListPage>, Fault> {
     let context = router.context();
     let scanned = if matches!(filter, ListFilter::Updated(_)) {
         LISTED_PER_STEP
@@ -71,7 +71,7 @@ async fn by_name(
     filter: &ListFilter,
     consistency: Consistency,
     concurrency: usize,
-) -> Result<ListPage, StreamFault> {
+) -> Result<ListPage, Fault> {
     let page = |group: Arc<Group>| async move {
         match filter {
             ListFilter::Level(bytes) => group.reader.list_level(client, request, *bytes, consistency).await,
@@ -109,7 +109,7 @@ async fn updated(
     updated_at: Option<Timestamp>,
     consistency: Consistency,
     concurrency: usize,
-) -> Result<ListPage, StreamFault> {
+) -> Result<ListPage, Fault> {
     let part = |group: Arc<Group>| async move {
         // Names spread evenly, so a refusal costs about the limit, however many groups there are.
         let slots = router
@@ -126,7 +126,7 @@ async fn updated(
             .list_updated(client, request, updated_at, budget, consistency)
             .await?
         {
-            (_, scanned) if scanned > budget => Err(StreamFault::TooManyStreams),
+            (_, scanned) if scanned > budget => Err(Fault::TooManyStreams),
             part => Ok(part),
         }
     };
@@ -140,7 +140,7 @@ async fn updated(
     };
     let (page, scanned) = router.on_all(client, consistency, read_all).await?;
     if scanned > MAX_SCANNED_STREAMS {
-        return Err(StreamFault::TooManyStreams);
+        return Err(Fault::TooManyStreams);
     }
     Ok(page)
 }
@@ -152,7 +152,7 @@ async fn forks(
     source: &StreamName,
     mut request: ListRequest,
     consistency: Consistency,
-) -> Result<ListPage, StreamFault> {
+) -> Result<ListPage, Fault> {
     let mut page = ListPage::default();
     let limit = request.limit;
     request.limit = limit.saturating_add(CONCURRENT_LOOKUPS);
@@ -186,7 +186,7 @@ async fn fork(
     source: &StreamName,
     name: StreamName,
     consistency: Consistency,
-) -> Result<Option<StreamSummary>, StreamFault> {
+) -> Result<Option<StreamSummary>, Fault> {
     let asked = &name;
     let metadata = match router
         .on(asked, |group| async move {
@@ -195,8 +195,8 @@ async fn fork(
         .await
     {
         Ok(described) => described.value,
-        Err(HeadFailure::NotFound | HeadFailure::Gone) => return Ok(None),
-        Err(HeadFailure::Fault(fault)) => return Err(fault),
+        Err(HeadError::NotFound | HeadError::Gone) => return Ok(None),
+        Err(HeadError::Fault(fault)) => return Err(fault),
     };
     let is_fork = metadata.fork.as_ref().is_some_and(|(forked, _)| forked == source);
     Ok(is_fork.then_some(StreamSummary { name, metadata }))

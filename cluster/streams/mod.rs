@@ -31,9 +31,9 @@ use weir_protocol::import::{Imported, Part};
 use weir_protocol::reason::FaultReason;
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, AppendFailure, Appended, Consistency, Create, CreateFailure, Created, DeleteFailure, Described,
-    HeadFailure, Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom,
-    StreamFault, StreamMetadata, StreamName, TailWatch, TrimFailure, WriteOptions, WriteResult,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
+    Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, StreamMetadata,
+    StreamName, TailWatch, TrimError, WriteOptions, WriteResult,
 };
 use weir_storage::command;
 use weir_storage::features::tier::{BoundaryQuery, LocalBoundary};
@@ -75,14 +75,14 @@ impl ClusterStreams {
         name: &StreamName,
         mut read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<HeldRead, ReadFailure> {
+    ) -> Result<HeldRead, ReadError> {
         loop {
             let result = match group.reader.read(client, name, read, permit).await {
                 // Only a local replica returns this. Other nodes resolve it themselves.
-                Err(ReadFailure::Elsewhere) => self.forks.read_inherited(client, group, name, read, permit).await,
+                Err(ReadError::Elsewhere) => self.forks.read_inherited(client, group, name, read, permit).await,
                 result => result,
             };
-            if !matches!(result, Err(ReadFailure::Fault(StreamFault::Damaged { .. }))) || read.max_bytes <= 1 {
+            if !matches!(result, Err(ReadError::Fault(Fault::Damaged { .. }))) || read.max_bytes <= 1 {
                 return result;
             }
             // No replica has all of the range, but one may have its beginning.
@@ -97,7 +97,7 @@ impl ClusterStreams {
         name: &StreamName,
         append: Append,
         options: WriteOptions,
-    ) -> WriteResult<Appended, AppendFailure> {
+    ) -> WriteResult<Appended, AppendError> {
         if let Err(refusal) = self.quotas.admit(name, Adds::Bytes).await {
             return self
                 .deduplicate_only(client, name, append, options.precondition, refusal)
@@ -121,7 +121,7 @@ impl ClusterStreams {
     ) -> Result<(Status, Bytes), Malformed> {
         let (name, read) = read_from_pb(&pb::ReadRequest::decode(body)?)?;
         let result = match group.reader.read_local(Client::node(), &name, read, permit).await {
-            Err(ReadFailure::Elsewhere) => {
+            Err(ReadError::Elsewhere) => {
                 self.forks
                     .read_inherited(Client::node(), group, &name, read, permit)
                     .await
@@ -140,7 +140,7 @@ impl ClusterStreams {
         name: &StreamName,
         create: Create,
         options: WriteOptions,
-    ) -> WriteResult<Created, CreateFailure> {
+    ) -> WriteResult<Created, CreateError> {
         if options.precondition.incarnation.is_none()
             && let Err(refusal) = self.admit_stream(name).await
         {
@@ -157,7 +157,7 @@ impl ClusterStreams {
     }
 
     /// Whether the disks and the quotas allow another stream.
-    async fn admit_stream(&self, name: &StreamName) -> Result<(), StreamFault> {
+    async fn admit_stream(&self, name: &StreamName) -> Result<(), Fault> {
         if self.router.group(name).is_ok_and(|group| !group.leader.admit_stream()) {
             return Err(FaultReason::DiskLimit.fault());
         }
@@ -170,7 +170,7 @@ impl ClusterStreams {
         name: &StreamName,
         append: Append,
         options: WriteOptions,
-    ) -> impl Future<Output = WriteResult<Appended, AppendFailure>> + Send {
+    ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
         if !append.payload.is_empty() && !self.quotas.admits(name, Adds::Bytes) {
             return Either::Left(Box::pin(self.append_checked(client, name, append, options)));
         }
@@ -182,7 +182,7 @@ impl ClusterStreams {
         client: &Client,
         name: &StreamName,
         precondition: Precondition,
-    ) -> WriteResult<(), DeleteFailure> {
+    ) -> WriteResult<(), DeleteError> {
         let delete = command::Delete::new(name.clone());
         self.router.write(client, name, delete, precondition).await
     }
@@ -193,7 +193,7 @@ impl ClusterStreams {
         name: &StreamName,
         before: ReadFrom,
         precondition: Precondition,
-    ) -> WriteResult<Offset, TrimFailure> {
+    ) -> WriteResult<Offset, TrimError> {
         trim::trim(client, self, name, before, precondition).await
     }
 
@@ -202,22 +202,17 @@ impl ClusterStreams {
         client: &Client,
         name: &StreamName,
         part: Part,
-    ) -> WriteResult<Imported, CreateFailure> {
+    ) -> WriteResult<Imported, CreateError> {
         let may_create = part.incarnation.is_none() && part.offset == part.start;
         if may_create || !part.payload.is_empty() {
             let adds = if may_create { Adds::Stream } else { Adds::Bytes };
-            self.quotas.admit(name, adds).await.map_err(CreateFailure::from)?;
+            self.quotas.admit(name, adds).await.map_err(CreateError::from)?;
         }
         let import = command::Import::new(name.clone(), part);
         self.router.propose(client, name, import).await
     }
 
-    pub(crate) async fn cancel_import(
-        &self,
-        client: &Client,
-        name: &StreamName,
-        id: &str,
-    ) -> Result<(), CreateFailure> {
+    pub(crate) async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateError> {
         let cancel = command::CancelImport::new(name.clone(), id.to_owned());
         self.router.propose(client, name, cancel).await?
     }
@@ -227,7 +222,7 @@ impl ClusterStreams {
         client: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadFailure> {
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         self.router
             .on(name, |group| async move {
                 group.reader.head(client, name, consistency).await
@@ -235,7 +230,7 @@ impl ClusterStreams {
             .await
     }
 
-    pub(crate) async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
+    pub(crate) async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
         let routed = |read| {
             self.router.on(name, move |group| async move {
                 self.read_from(client, &group, name, read, &mut MemoryPermit::default())
@@ -248,7 +243,7 @@ impl ClusterStreams {
             Err(error)
                 if read.consistency == Consistency::Eventual
                     && matches!(read.from, ReadFrom::At(_))
-                    && !matches!(error, ReadFailure::Fault(_)) =>
+                    && !matches!(error, ReadError::Fault(_)) =>
             {
                 let consistency = Consistency::Linearizable;
                 Box::pin(routed(Read { consistency, ..read })).await
@@ -275,7 +270,7 @@ impl ClusterStreams {
         position.and_then(Offset::new)
     }
 
-    pub(crate) async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, StreamFault> {
+    pub(crate) async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, Fault> {
         usage::of_path(client, self, path).await
     }
 
@@ -285,7 +280,7 @@ impl ClusterStreams {
             .is_ok_and(|group| group.leader.may_miss_changes())
     }
 
-    pub(crate) async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadFailure> {
+    pub(crate) async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
         let slot = weir_protocol::slot::of_name(name.as_str());
         let watch = |group: Arc<Group>| {
             // A fence ends only the watches that already exist, so check for one after subscribing.
@@ -304,7 +299,7 @@ impl ClusterStreams {
         request: ListRequest,
         filter: &ListFilter,
         consistency: Consistency,
-    ) -> Result<Held<ListPage>, StreamFault> {
+    ) -> Result<Held<ListPage>, Fault> {
         list::page(client, &self.router, request, filter, consistency).await
     }
 }

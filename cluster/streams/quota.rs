@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use parking_lot::RwLock;
 use weir_budget::Client;
 use weir_protocol::{
-    Append, AppendFailure, Appended, Consistency, Create, CreateFailure, Created, HeadFailure, Offset, Payload,
-    Precondition, StreamFault, StreamName, Unmet, WriteError, WriteOptions, WriteResult,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, Fault, HeadError, Offset, Payload,
+    Precondition, StreamName, Unmet, WriteError, WriteOptions, WriteResult,
 };
 use weir_storage::command;
 use weir_storage::features::retention::{PolicyState, Totals, prefixes};
@@ -151,14 +151,14 @@ impl Quotas {
         !policies.may_refuse || prefixes(name.as_str()).all(has_room)
     }
 
-    pub(super) async fn admit(&self, name: &StreamName, adds: Adds) -> Result<(), StreamFault> {
+    pub(super) async fn admit(&self, name: &StreamName, adds: Adds) -> Result<(), Fault> {
         if self.admits(name, adds) {
             return Ok(());
         }
         for path in Vec::from_iter(prefixes(name.as_str())) {
             if let Some((limit, unit)) = self.of_path(path).await.and_then(|quota| quota.reached(adds)) {
                 let prefix = if path.is_empty() { "/" } else { path }.to_owned();
-                return Err(StreamFault::QuotaExceeded { prefix, limit, unit });
+                return Err(Fault::QuotaExceeded { prefix, limit, unit });
             }
         }
         Ok(())
@@ -197,13 +197,13 @@ impl ClusterStreams {
         name: &StreamName,
         create: Create,
         mut options: WriteOptions,
-        refusal: StreamFault,
-    ) -> WriteResult<Created, CreateFailure> {
-        let refusal = Err(CreateFailure::Fault(refusal).into());
+        refusal: Fault,
+    ) -> WriteResult<Created, CreateError> {
+        let refusal = Err(CreateError::Fault(refusal).into());
         let incarnation = match self.head(client, name, Consistency::Linearizable).await {
             Ok(stream) => stream.incarnation,
-            Err(HeadFailure::NotFound | HeadFailure::Gone) => return refusal,
-            Err(HeadFailure::Fault(fault)) => return Err(CreateFailure::Fault(fault).into()),
+            Err(HeadError::NotFound | HeadError::Gone) => return refusal,
+            Err(HeadError::Fault(fault)) => return Err(CreateError::Fault(fault).into()),
         };
         options.precondition = Precondition {
             incarnation: Some(incarnation),
@@ -224,9 +224,9 @@ impl ClusterStreams {
         name: &StreamName,
         append: Append,
         precondition: Precondition,
-        refusal: StreamFault,
-    ) -> WriteResult<Appended, AppendFailure> {
-        let refusal = Err(AppendFailure::Fault(refusal).into());
+        refusal: Fault,
+    ) -> WriteResult<Appended, AppendError> {
+        let refusal = Err(AppendError::Fault(refusal).into());
         if append.producer.is_none() {
             return refusal;
         }
@@ -240,7 +240,7 @@ impl ClusterStreams {
         };
         let probe = command::Append::new(name.clone(), probe);
         match self.router.write(client, name, probe, impossible_tail).await {
-            Err(WriteError::Unmet(Unmet::Tail(_)) | WriteError::Failed(AppendFailure::SequenceGap { .. })) => refusal,
+            Err(WriteError::Unmet(Unmet::Tail(_)) | WriteError::Failed(AppendError::SequenceGap { .. })) => refusal,
             result => result,
         }
     }

@@ -3,8 +3,8 @@
 use weir_budget::Client;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{
-    Consistency, HeadFailure, Offset, Precondition, Read, ReadFailure, ReadFrom, StreamName, TrimFailure, Unmet,
-    WriteError, WriteResult,
+    Consistency, HeadError, Offset, Precondition, Read, ReadError, ReadFrom, StreamName, TrimError, Unmet, WriteError,
+    WriteResult,
 };
 use weir_storage::command::Trim;
 
@@ -17,14 +17,14 @@ pub(crate) async fn trim(
     name: &StreamName,
     before: ReadFrom,
     precondition: Precondition,
-) -> WriteResult<Offset, TrimFailure> {
+) -> WriteResult<Offset, TrimError> {
     let stream = streams
         .head(client, name, Consistency::Linearizable)
         .await
         .map_err(|error| match error {
-            HeadFailure::NotFound => TrimFailure::NotFound,
-            HeadFailure::Gone => TrimFailure::Gone,
-            HeadFailure::Fault(fault) => fault.into(),
+            HeadError::NotFound => TrimError::NotFound,
+            HeadError::Gone => TrimError::Gone,
+            HeadError::Fault(fault) => fault.into(),
         })?;
     let incarnation = Some(stream.incarnation);
     if let Some(expected) = precondition.incarnation
@@ -34,7 +34,7 @@ pub(crate) async fn trim(
     }
     let mut before = before
         .offset_in(Offset::ZERO, stream.next_offset)
-        .map_err(|_| TrimFailure::OffsetBeyondTail)?;
+        .map_err(|_| TrimError::OffsetBeyondTail)?;
     if stream.content_type.is_json() && before < stream.next_offset {
         check_boundary(client, streams, name, before).await?;
     } else if !stream.content_type.is_sse_text() && stream.window.earliest < before && before < stream.next_offset {
@@ -51,7 +51,7 @@ pub(crate) async fn trim(
         )
         .await;
         let unreadable = FaultReason::TrimUnreadable.fault();
-        before = boundary.and_then(Offset::new).ok_or(TrimFailure::from(unreadable))?;
+        before = boundary.and_then(Offset::new).ok_or(TrimError::from(unreadable))?;
     }
     let verified = Precondition {
         incarnation,
@@ -61,7 +61,7 @@ pub(crate) async fn trim(
     match streams.router.write(client, name, trim, verified).await {
         // The stream was deleted during the request, so there was a moment at which it did not exist.
         Err(WriteError::Unmet(Unmet::Incarnation(_))) if precondition.incarnation.is_none() => {
-            Err(TrimFailure::NotFound.into())
+            Err(TrimError::NotFound.into())
         }
         result => result,
     }
@@ -72,7 +72,7 @@ async fn check_boundary(
     streams: &ClusterStreams,
     name: &StreamName,
     offset: Offset,
-) -> Result<(), TrimFailure> {
+) -> Result<(), TrimError> {
     let read = Read {
         from: ReadFrom::At(offset),
         max_bytes: 1,
@@ -80,12 +80,12 @@ async fn check_boundary(
         renews: false,
     };
     match Box::pin(streams.read(client, name, read)).await {
-        Ok(_) | Err(ReadFailure::OffsetTrimmed(_)) => Ok(()),
-        Err(ReadFailure::NotFound) => Err(TrimFailure::NotFound),
-        Err(ReadFailure::Gone) => Err(TrimFailure::Gone),
-        Err(ReadFailure::OffsetBeyondTail) => Err(TrimFailure::OffsetBeyondTail),
-        Err(ReadFailure::OffsetInvalid) => Err(TrimFailure::OffsetInvalid),
-        Err(ReadFailure::Elsewhere) => Err(FaultReason::Recreated.fault().into()),
-        Err(ReadFailure::Fault(fault)) => Err(fault.into()),
+        Ok(_) | Err(ReadError::OffsetTrimmed(_)) => Ok(()),
+        Err(ReadError::NotFound) => Err(TrimError::NotFound),
+        Err(ReadError::Gone) => Err(TrimError::Gone),
+        Err(ReadError::OffsetBeyondTail) => Err(TrimError::OffsetBeyondTail),
+        Err(ReadError::OffsetInvalid) => Err(TrimError::OffsetInvalid),
+        Err(ReadError::Elsewhere) => Err(FaultReason::Recreated.fault().into()),
+        Err(ReadError::Fault(fault)) => Err(fault.into()),
     }
 }

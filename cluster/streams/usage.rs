@@ -7,7 +7,7 @@ use prost::Message as _;
 use weir_budget::{Client, Held};
 use weir_consensus::peer::{Method, Status};
 use weir_protocol::usage::{MAX_SCANNED_STREAMS, PrefixUsage};
-use weir_protocol::{Consistency, StreamFault};
+use weir_protocol::{Consistency, Fault};
 use weir_storage::features::retention::{Totals, Usage, UsageQuery};
 
 use super::ClusterStreams;
@@ -19,13 +19,13 @@ use crate::replicas::Router;
 /// The memory of a prefix and its totals, beside its name.
 const PREFIX_BYTES: u64 = 160;
 
-/// Reads the record of each stream. Fails with [`StreamFault::TooManyStreams`] beyond `max_streams`.
+/// Reads the record of each stream. Fails with [`Fault::TooManyStreams`] beyond `max_streams`.
 pub(crate) async fn add_up(
     client: &Client,
     router: &Router,
     query: &UsageQuery,
     max_streams: u64,
-) -> Result<Held<Usage>, StreamFault> {
+) -> Result<Held<Usage>, Fault> {
     let within = |max_bytes| {
         let add_up = move |groups| add_up_groups(client, groups, query.clone(), max_streams, max_bytes);
         router.on_all(client, Consistency::Linearizable, add_up)
@@ -40,7 +40,7 @@ async fn add_up_groups(
     mut query: UsageQuery,
     max_streams: u64,
     max_bytes: u64,
-) -> Result<Bounded<Usage>, StreamFault> {
+) -> Result<Bounded<Usage>, Fault> {
     let mut sum = Bounded {
         value: Usage::default(),
         bytes: 0,
@@ -57,7 +57,7 @@ async fn add_up_groups(
             let usage = &mut sum.value;
             usage.merge(page, query.ranked);
             if usage.total.streams > max_streams {
-                return Err(StreamFault::TooManyStreams);
+                return Err(Fault::TooManyStreams);
             }
             while usage.prefixes.len() as u64 * prefix_bytes > max_bytes {
                 usage.prefixes.pop_last();
@@ -78,7 +78,7 @@ async fn add_up_groups(
 
 impl ClusterStreams {
     /// The totals of all streams of one group. Reads the record of each.
-    pub(crate) async fn totals_of(group: &Group) -> Result<Totals, StreamFault> {
+    pub(crate) async fn totals_of(group: &Group) -> Result<Totals, Fault> {
         let mut query = UsageQuery::default();
         let mut totals = Totals::default();
         loop {
@@ -92,7 +92,7 @@ impl ClusterStreams {
     }
 }
 
-async fn page(client: &Client, group: &Group, query: &UsageQuery) -> Result<Usage, StreamFault> {
+async fn page(client: &Client, group: &Group, query: &UsageQuery) -> Result<Usage, Fault> {
     let result = local_page(group, query.clone()).await;
     let remote = |_| group.remote.ask(client, Method::Usage, query, READ_TIMEOUT);
     group
@@ -101,7 +101,7 @@ async fn page(client: &Client, group: &Group, query: &UsageQuery) -> Result<Usag
         .await
 }
 
-async fn local_page(group: &Group, query: UsageQuery) -> Result<Usage, StreamFault> {
+async fn local_page(group: &Group, query: UsageQuery) -> Result<Usage, Fault> {
     group
         .reader
         .read_in(Scope::Whole, move |storage, now| storage.usage(&query, now))
@@ -114,11 +114,7 @@ pub(crate) async fn serve_usage(group: &Group, body: Bytes) -> Result<(Status, B
 }
 
 /// The usage below a path, for a client. If the path has too many streams to scan, returns the running totals of its quota.
-pub(super) async fn of_path(
-    client: &Client,
-    streams: &ClusterStreams,
-    path: &str,
-) -> Result<Held<PrefixUsage>, StreamFault> {
+pub(super) async fn of_path(client: &Client, streams: &ClusterStreams, path: &str) -> Result<Held<PrefixUsage>, Fault> {
     let query = UsageQuery {
         prefix: path.to_owned(),
         ..UsageQuery::default()
@@ -136,7 +132,7 @@ pub(super) async fn of_path(
             usage.truncated = scanned.truncated;
             scanned.total
         }
-        (Err(StreamFault::TooManyStreams), Some(quota)) => {
+        (Err(Fault::TooManyStreams), Some(quota)) => {
             usage.truncated = true;
             quota.used
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use weir_budget::Held;
-use weir_protocol::{Consistency, Offset, Read, ReadFailure, ReadFrom, StreamName};
+use weir_protocol::{Consistency, Offset, Read, ReadError, ReadFrom, StreamName};
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{
     Ack, Acknowledge, Acknowledgement, Action, Code, Fence, MAX_STREAMS, MAX_WAKE_STREAMS, Now, Refusal, Response,
@@ -225,8 +225,8 @@ impl Service {
                 renews: false,
             };
             match Box::pin(self.streams().read(&self.client, &name_of(&ack.stream)?, read)).await {
-                Err(ReadFailure::OffsetInvalid) => Err(refused(&ack)),
-                Err(ReadFailure::Fault(fault)) => Err(fault.into()),
+                Err(ReadError::OffsetInvalid) => Err(refused(&ack)),
+                Err(ReadError::Fault(fault)) => Err(fault.into()),
                 _ => Ok(()),
             }
         });

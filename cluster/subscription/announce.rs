@@ -1,7 +1,7 @@
 //! Delivers the wake of a pull subscription, as an event in its wake stream.
 
 use bytes::Bytes;
-use weir_protocol::{Append, AppendFailure, ContentType, Payload, Precondition, ProducerHeaders, json};
+use weir_protocol::{Append, AppendError, ContentType, Payload, Precondition, ProducerHeaders, json};
 use weir_storage::command::{self, unconditional};
 use weir_subscription::{Action, Deliver, Delivery, PRODUCER_PREFIX, Subscription, SubscriptionFailure, Wake, event};
 
@@ -15,7 +15,7 @@ impl Service {
             Some(reason) => Some(reason),
             None => match self.append_event(subscription, wake).await {
                 Ok(()) => None,
-                Err(AppendFailure::Fault(fault)) => return Err(fault.into()),
+                Err(AppendError::Fault(fault)) => return Err(fault.into()),
                 Err(error) => Some(format!("the event was not appended to the wake stream: {error}")),
             },
         };
@@ -40,9 +40,9 @@ impl Service {
         self.command(&subscription.id, Action::Deliver(deliver)).await.map(drop)
     }
 
-    async fn append_event(&self, subscription: &Subscription, wake: &Wake) -> Result<(), AppendFailure> {
+    async fn append_event(&self, subscription: &Subscription, wake: &Wake) -> Result<(), AppendError> {
         let name = subscription.config.wake_stream.as_deref().unwrap_or_default();
-        let name = name_of(name).map_err(|_| AppendFailure::NotFound)?;
+        let name = name_of(name).map_err(|_| AppendError::NotFound)?;
         let now = self.router().context().time.wall();
         // Serialising a struct of plain fields to memory cannot fail.
         let event = Bytes::from(serde_json::to_vec(&event(subscription, wake, now)).unwrap_or_default());
@@ -73,11 +73,11 @@ impl Service {
                 .router()
                 .write(&self.client, &name, append, Precondition::default());
             match written.await.map_err(unconditional) {
-                Ok(_) | Err(AppendFailure::EpochFenced { .. }) => return Ok(()),
+                Ok(_) | Err(AppendError::EpochFenced { .. }) => return Ok(()),
                 // An earlier attempt was not applied, or the wake stream was recreated.
-                Err(AppendFailure::SequenceGap { expected, .. }) if expected < seq => seq = expected,
-                Err(AppendFailure::EpochMustStartAtZero) if seq > 0 => seq = 0,
-                Err(AppendFailure::ContentTypeMismatch(other)) if is_json => content_type = Some(other),
+                Err(AppendError::SequenceGap { expected, .. }) if expected < seq => seq = expected,
+                Err(AppendError::EpochMustStartAtZero) if seq > 0 => seq = 0,
+                Err(AppendError::ContentTypeMismatch(other)) if is_json => content_type = Some(other),
                 Err(error) => return Err(error),
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::contract::Storage;
 use weir_storage::features::subscriptions;
 use weir_subscription::Condition;
@@ -48,7 +48,7 @@ impl Service {
     }
 }
 
-async fn count(group: &Group) -> Result<Conditions, StreamFault> {
+async fn count(group: &Group) -> Result<Conditions, Fault> {
     let mut counts = Conditions::new();
     let mut next = Some(String::new());
     while let Some(from) = next {

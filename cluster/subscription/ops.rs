@@ -9,7 +9,7 @@ use prost::Message as _;
 use weir_budget::{Client, Held};
 use weir_consensus::peer::{Method, Status};
 use weir_proto::entry::{self as pb, subscription_request::Selection as PbSelection};
-use weir_protocol::{Consistency, StreamFault, StreamName};
+use weir_protocol::{Consistency, Fault, StreamName};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 pub(super) use weir_storage::features::subscriptions::Selection;
@@ -121,7 +121,7 @@ impl<T> Found<T> {
         }
     }
 
-    fn decode(reply: pb::SubscriptionReply) -> Result<Self, StreamFault>
+    fn decode(reply: pb::SubscriptionReply) -> Result<Self, Fault>
     where
         T: prost::Message + Default,
     {
@@ -249,7 +249,7 @@ async fn read<T: prost::Message + Default + 'static>(
     request: pb::SubscriptionRequest,
     consistency: Consistency,
     reader: Reader<T>,
-) -> Result<Found<T>, StreamFault> {
+) -> Result<Found<T>, Fault> {
     let scope = scope(&request);
     let request = Arc::new(request);
     let local_request = Arc::clone(&request);
@@ -282,7 +282,7 @@ pub(super) async fn with_totals(
     id: &str,
     selection: &Selection,
     consistency: Consistency,
-) -> Result<Option<(Held<Subscription>, Option<Pending>)>, StreamFault> {
+) -> Result<Option<(Held<Subscription>, Option<Pending>)>, Fault> {
     let within = |max_bytes| async move {
         let request = pb::SubscriptionRequest {
             max_bytes,
@@ -308,7 +308,7 @@ pub(super) async fn subscription(
     id: &str,
     selection: Selection,
     consistency: Consistency,
-) -> Result<Option<Held<Subscription>>, StreamFault> {
+) -> Result<Option<Held<Subscription>>, Fault> {
     let found = with_totals(client, group, id, &selection, consistency).await?;
     Ok(found.map(|(subscription, _)| subscription))
 }
@@ -318,7 +318,7 @@ pub(super) async fn notifications_for(
     client: &Client,
     group: &Group,
     id: &str,
-) -> Result<Option<Notifications>, StreamFault> {
+) -> Result<Option<Notifications>, Fault> {
     let request = pb::SubscriptionRequest {
         id: id.to_owned(),
         notes: true,
@@ -332,7 +332,7 @@ pub(super) async fn notifications_for(
 }
 
 /// The cluster's secrets, if this group has them.
-pub(super) async fn secrets(client: &Client, group: &Group) -> Result<Option<Secrets>, StreamFault> {
+pub(super) async fn secrets(client: &Client, group: &Group) -> Result<Option<Secrets>, Fault> {
     let request = pb::SubscriptionRequest {
         secrets: true,
         ..pb::SubscriptionRequest::default()
@@ -343,7 +343,7 @@ pub(super) async fn secrets(client: &Client, group: &Group) -> Result<Option<Sec
 }
 
 /// How many of this group's subscriptions lie below a path, up to `limit`.
-pub(super) async fn count_below(client: &Client, group: &Group, path: &str, limit: u64) -> Result<u64, StreamFault> {
+pub(super) async fn count_below(client: &Client, group: &Group, path: &str, limit: u64) -> Result<u64, Fault> {
     let request = pb::SubscriptionRequest {
         count_below: Some(path.to_owned()),
         count_limit: limit,
@@ -360,7 +360,7 @@ pub(super) async fn list_subscriptions(
     list: pb::ListRequest,
     linked_to: Option<&StreamName>,
     max_bytes: u64,
-) -> Result<Bounded<Page>, StreamFault> {
+) -> Result<Bounded<Page>, Fault> {
     let is_local = list.eventual && group.host.serving().is_some();
     let consistency = if is_local {
         Consistency::Eventual
@@ -382,7 +382,7 @@ pub(super) async fn list_subscriptions(
 }
 
 /// The ids of the local replica's next subscriptions.
-pub(super) async fn ids(group: &Group, after: Option<&String>) -> Result<Vec<String>, StreamFault> {
+pub(super) async fn ids(group: &Group, after: Option<&String>) -> Result<Vec<String>, Fault> {
     let after = after.cloned();
     let read = move |storage: &dyn Storage| subscriptions::ids(storage, after.as_deref(), COUNT_PAGE_ENTRIES);
     group.reader.read_after_barrier(read).await
@@ -413,7 +413,7 @@ pub(super) async fn queued(
     queue: Queue,
     limit: usize,
     wanted: impl Fn(&QueueEntry) -> bool + Send + 'static,
-) -> Result<Vec<QueueEntry>, StreamFault> {
+) -> Result<Vec<QueueEntry>, Fault> {
     group
         .host
         .read_store(move |storage| subscriptions::queued(storage, queue, limit, wanted))
@@ -425,7 +425,7 @@ pub(super) async fn notifications(
     group: &Group,
     first: String,
     may_notify: impl Fn(&str) -> bool + Send + 'static,
-) -> Result<Vec<Notification>, StreamFault> {
+) -> Result<Vec<Notification>, Fault> {
     let read = move |storage: &dyn Storage| {
         subscriptions::notes_from(
             storage,

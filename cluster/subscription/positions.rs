@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use weir_protocol::{Consistency, HeadFailure, StreamMetadata, StreamName};
+use weir_protocol::{Consistency, HeadError, StreamMetadata, StreamName};
 use weir_subscription::{Code, Refusal, StreamPosition, StreamPositions, Subscription, SubscriptionFailure};
 
 use super::Service;
@@ -101,8 +101,8 @@ impl Service {
             .await
         {
             Ok(metadata) => seen(&metadata),
-            Err(HeadFailure::Fault(fault)) => return Err(fault.into()),
-            Err(HeadFailure::NotFound | HeadFailure::Gone) => match link {
+            Err(HeadError::Fault(fault)) => return Err(fault.into()),
+            Err(HeadError::NotFound | HeadError::Gone) => match link {
                 // An earlier read may still renew an expired stream. Only its state machine knows that it is gone.
                 Some((subscription, known)) if known.exists() => {
                     self.watch_one(subscription, &stream, known).await?.unwrap_or(known)

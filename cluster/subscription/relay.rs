@@ -51,7 +51,7 @@ impl Service {
     /// append.
     pub(super) async fn catch_up(&self, id: &str) -> Result<(), SubscriptionFailure> {
         let read = |group: Arc<Group>| async move {
-            Ok::<_, weir_protocol::StreamFault>((ops::notifications_for(&self.client, &group, id).await?, group))
+            Ok::<_, weir_protocol::Fault>((ops::notifications_for(&self.client, &group, id).await?, group))
         };
         let reads = self
             .router()

@@ -7,7 +7,7 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value};
 use tokio::time::{Instant, timeout};
 use weir_budget::{Cost, Held, Reservation};
-use weir_protocol::{Consistency, StreamFault};
+use weir_protocol::{Consistency, Fault};
 use weir_storage::features::subscriptions::{Queue, QueueEntry, Selection};
 use weir_subscription::json::WakeResponse;
 use weir_subscription::{
@@ -145,7 +145,7 @@ impl Service {
     }
 
     /// Counts a large body against the subscription's tenant, until the receiver has responded.
-    async fn reserve_body(&self, webhook: Webhook) -> Result<(Webhook, Option<Reservation>), StreamFault> {
+    async fn reserve_body(&self, webhook: Webhook) -> Result<(Webhook, Option<Reservation>), Fault> {
         let bytes = webhook.body.len() as u64;
         if bytes <= UNRESERVED_WEBHOOK_BYTES {
             return Ok((webhook, None));
@@ -161,7 +161,7 @@ impl Service {
         while budget.try_reserve(&self.client, bytes).is_err() && began.elapsed() < WEBHOOK_SLOW_AFTER {
             tokio::time::sleep(SUBSCRIPTION_PAUSE).await;
         }
-        Err(StreamFault::Overloaded)
+        Err(Fault::Overloaded)
     }
 
     async fn post(&self, subscription: &Subscription, wake: &Wake, webhook: Webhook, permit: &mut Permit) -> Attempt {

@@ -8,7 +8,7 @@ use weir_admin_api::nodes;
 use weir_budget::Client;
 use weir_cluster::{Node, SystemClock};
 use weir_protocol::{
-    Clock, Consistency, Create, CreateStreamResult, HeadFailure, Lifetime, Payload, Timestamp, WriteOptions,
+    Clock, Consistency, Create, CreateStreamResult, HeadError, Lifetime, Payload, Timestamp, WriteOptions,
 };
 
 use weir_subscription::Linked;
@@ -151,7 +151,7 @@ async fn join_with_wrong_clock_keeps_cluster_time() {
                 .streams()
                 .head(Client::node(), &name("short"), Consistency::Linearizable)
                 .await;
-            matches!(head, Err(HeadFailure::NotFound))
+            matches!(head, Err(HeadError::NotFound))
         })
         .await;
         assert_eq!(read_all(node, "hour", Consistency::Linearizable).await, "precious");

@@ -11,7 +11,7 @@ use redb::StorageBackend;
 use weir_budget::Client;
 use weir_cluster::{MemoryBudget, Node};
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{CreateFailure, StreamName, WriteOptions};
+use weir_protocol::{CreateError, StreamName, WriteOptions};
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 
@@ -69,7 +69,7 @@ async fn refuses_streams(node: &Node) -> bool {
     else {
         return false;
     };
-    assert_eq!(error, CreateFailure::Fault(FaultReason::DiskLimit.fault()).into());
+    assert_eq!(error, CreateError::Fault(FaultReason::DiskLimit.fault()).into());
     true
 }
 

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_cluster::{Node, NodeOptions};
 use weir_protocol::{
-    Clock, Consistency, Create, ForkRequest, HeadFailure, Lifetime, Offset, Payload, Retention, WriteOptions,
+    Clock, Consistency, Create, ForkRequest, HeadError, Lifetime, Offset, Payload, Retention, WriteOptions,
 };
 use weir_subscription::{Code, Config};
 use weir_test_kit::wait::eventually_async;
@@ -103,14 +103,14 @@ impl Cluster {
         let last = std::sync::Mutex::new(None);
         eventually_async("the node serves reads", || async {
             let head = streams.head(Client::node(), &stream, Consistency::Linearizable).await;
-            let is_served = !matches!(head, Err(HeadFailure::Fault(_)));
+            let is_served = !matches!(head, Err(HeadError::Fault(_)));
             *last.lock().unwrap() = Some(head);
             is_served
         })
         .await;
         match last.into_inner().unwrap().unwrap() {
             Ok(_) => true,
-            Err(HeadFailure::NotFound) => false,
+            Err(HeadError::NotFound) => false,
             Err(error) => panic!("{error}"),
         }
     }

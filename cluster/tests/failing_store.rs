@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use redb::StorageBackend;
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::{AppendFailure, Consistency, Precondition, StreamFault, WriteOptions};
+use weir_protocol::{AppendError, Consistency, Fault, Precondition, WriteOptions};
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 
@@ -128,7 +128,7 @@ async fn quota_refuses_appends_while_reads_deletes_and_restarts_go_on() {
             .streams()
             .append(Client::node(), &name("a"), append_text("lost"), WriteOptions::default())
             .await;
-        assert_eq!(refused, Err(AppendFailure::Fault(StreamFault::StorageFull).into()));
+        assert_eq!(refused, Err(AppendError::Fault(Fault::StorageFull).into()));
         assert_eq!(read_all(&node, "a", Consistency::Linearizable).await, "kept");
         if !is_restarted {
             node.streams()

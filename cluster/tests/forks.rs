@@ -3,8 +3,7 @@
 use weir_budget::Client;
 use weir_cluster::Node;
 use weir_protocol::{
-    Consistency, Create, CreateStreamResult, ForkRequest, HeadFailure, Offset, Precondition, Read, ReadFrom,
-    WriteOptions,
+    Consistency, Create, CreateStreamResult, ForkRequest, HeadError, Offset, Precondition, Read, ReadFrom, WriteOptions,
 };
 use weir_test_kit::wait::eventually_async;
 
@@ -22,7 +21,7 @@ fn fork(source: &str, offset: u64, sub_offset: u64) -> Create {
     }
 }
 
-async fn head(node: &Node, stream: &str) -> Result<(), HeadFailure> {
+async fn head(node: &Node, stream: &str) -> Result<(), HeadError> {
     let head = node
         .streams()
         .head(Client::node(), &name(stream), Consistency::Linearizable)
@@ -98,7 +97,7 @@ async fn forks_between_groups_on_different_nodes() {
             .await
             .unwrap();
     }
-    assert_eq!(head(node(1), "0").await, Err(HeadFailure::Gone));
+    assert_eq!(head(node(1), "0").await, Err(HeadError::Gone));
     assert_eq!(read_all(node(0), "cut", Consistency::Linearizable).await, "zer");
     node(0)
         .streams()
@@ -109,7 +108,7 @@ async fn forks_between_groups_on_different_nodes() {
     for at in (0..10).rev() {
         let name = at.to_string();
         eventually_async("a hidden source is collected", || async {
-            head(node(at), &name).await == Err(HeadFailure::NotFound)
+            head(node(at), &name).await == Err(HeadError::NotFound)
         })
         .await;
     }

@@ -7,8 +7,8 @@ use futures_util::future::select_ok;
 use weir_budget::Client;
 use weir_cluster::Node;
 use weir_protocol::{
-    AppendFailure, Consistency, ListFilter, ListRequest, Offset, Read, ReadFailure, ReadFrom, StreamFault, TailEvent,
-    WriteError, WriteOptions,
+    AppendError, Consistency, Fault, ListFilter, ListRequest, Offset, Read, ReadError, ReadFrom, TailEvent, WriteError,
+    WriteOptions,
 };
 use weir_storage::features::retention::{PolicyState, Totals};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
@@ -86,7 +86,7 @@ async fn offset_is_valid_on_all_nodes_at_any_consistency() {
             .streams()
             .read(Client::node(), &name("o"), eventual(Offset::new(301).unwrap()))
             .await;
-        assert_eq!(beyond.err(), Some(ReadFailure::OffsetBeyondTail));
+        assert_eq!(beyond.err(), Some(ReadError::OffsetBeyondTail));
     }
 }
 
@@ -110,7 +110,7 @@ async fn offset_is_valid_on_replica_without_its_stream() {
             .streams()
             .read(Client::node(), &name("missing"), eventual(Offset::ZERO))
             .await;
-        assert_eq!(missing.err(), Some(ReadFailure::NotFound));
+        assert_eq!(missing.err(), Some(ReadError::NotFound));
     }
 }
 
@@ -251,9 +251,7 @@ async fn child_quota_counts_group_without_leader() {
     assert!(
         matches!(
             refused,
-            Err(WriteError::Failed(AppendFailure::Fault(
-                StreamFault::QuotaExceeded { .. }
-            )))
+            Err(WriteError::Failed(AppendError::Fault(Fault::QuotaExceeded { .. })))
         ),
         "{refused:?}"
     );

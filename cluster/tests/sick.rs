@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use weir_budget::Client;
 use weir_cluster::Node;
-use weir_protocol::{AppendFailure, Consistency, StreamFault, TailEvent, WriteOptions};
+use weir_protocol::{AppendError, Consistency, Fault, TailEvent, WriteOptions};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::blocked_port::{three, three_with, until_handed_over};
@@ -164,7 +164,7 @@ async fn full_follower_is_no_part_of_a_majority() {
             streams.append(Client::node(), &stream, append_text("x"), WriteOptions::default()),
         )
         .await;
-        response == Ok(Err(AppendFailure::Fault(StreamFault::StorageFull).into()))
+        response == Ok(Err(AppendError::Fault(Fault::StorageFull).into()))
     })
     .await;
 }

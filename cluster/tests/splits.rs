@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_cluster::{AdminError, Node};
 use weir_protocol::{
-    Consistency, Create, ForkRequest, HeadFailure, ListFilter, ListRequest, Offset, Precondition, StreamMetadata,
+    Consistency, Create, ForkRequest, HeadError, ListFilter, ListRequest, Offset, Precondition, StreamMetadata,
     TailEvent, WriteOptions,
 };
 use weir_subscription::ListOptions;
@@ -37,7 +37,7 @@ async fn split_to(nodes: &[Node], groups: usize) {
     }
 }
 
-async fn head(node: &Node, stream: &str) -> Result<StreamMetadata, HeadFailure> {
+async fn head(node: &Node, stream: &str) -> Result<StreamMetadata, HeadError> {
     node.streams()
         .head(Client::node(), &name(stream), Consistency::Linearizable)
         .await
@@ -153,7 +153,7 @@ async fn split_under_load(nodes: &[Node], groups: usize) {
             .await
             .unwrap();
         for (fork, text) in forks {
-            assert_eq!(head(node(number), stream).await, Err(HeadFailure::Gone));
+            assert_eq!(head(node(number), stream).await, Err(HeadError::Gone));
             assert_eq!(read_all(node(number), &fork, Consistency::Linearizable).await, text);
             node(number)
                 .streams()
@@ -164,7 +164,7 @@ async fn split_under_load(nodes: &[Node], groups: usize) {
     }
     for stream in &names {
         eventually_async("the source is released", || async {
-            head(node(0), stream).await == Err(HeadFailure::NotFound)
+            head(node(0), stream).await == Err(HeadError::NotFound)
         })
         .await;
     }

@@ -8,7 +8,7 @@ use futures_util::future::{FutureExt as _, Shared, try_join_all};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::features::tier::{Block, Blocks, Extent, Missing, ObjectId, TIERED};
 
 use super::BucketClient;
@@ -163,7 +163,7 @@ impl Cache {
         max_bytes: u64,
         deadline: Instant,
         blocks: &mut Blocks,
-    ) -> Result<Vec<Extent>, StreamFault> {
+    ) -> Result<Vec<Extent>, Fault> {
         let until = missing.at.saturating_add(max_bytes.max(1));
         let (needed, following) = missing
             .extents

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use weir_meta::{Command, MetaState};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 
 use crate::control::{Commands, Survey};
@@ -15,7 +15,7 @@ use crate::replicas::{NO_GROUP, ReplicaManager};
 /// How long this node's copy of the meta group's state may take to catch up.
 const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 
-const NO_META_LEADER: StreamFault = FaultReason::NoMetaLeader.fault();
+const NO_META_LEADER: Fault = FaultReason::NoMetaLeader.fault();
 
 /// Access to the meta group, to the other nodes' reports, and to this node's groups.
 pub(crate) struct Cluster {
@@ -28,7 +28,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Runs a command of the meta group, and returns a state that includes it.
-    pub(super) async fn run(&self, command: Command) -> Result<Arc<MetaState>, StreamFault> {
+    pub(super) async fn run(&self, command: Command) -> Result<Arc<MetaState>, Fault> {
         let commands = self.commands.upgrade().ok_or(NO_GROUP)?;
         let outcome = commands.run(command).await;
         let version = outcome.map_err(|_| NO_META_LEADER)?.version;
@@ -41,7 +41,7 @@ impl Cluster {
     }
 
     /// The meta group's state with all that was decided about splits and markers before the call.
-    pub(super) async fn current_state(&self) -> Result<Arc<MetaState>, StreamFault> {
+    pub(super) async fn current_state(&self) -> Result<Arc<MetaState>, Fault> {
         // This changes nothing, as no split has the id 0.
         self.run(Command::FinishSplit { id: 0 }).await
     }

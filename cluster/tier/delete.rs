@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use weir_budget::Client;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
@@ -19,7 +19,7 @@ use crate::lease::{Lease, Waiter};
 
 const CONCURRENT_DELETES: usize = 8;
 
-pub(super) const LAST_COPY: StreamFault = FaultReason::LastCopy.fault();
+pub(super) const LAST_COPY: Fault = FaultReason::LastCopy.fault();
 
 /// The facts that a store has. [`GroupFacts::missing`] stays empty.
 pub(super) fn read_facts(store: &dyn Storage, now_ms: u64) -> Result<GroupFacts, StorageError> {

@@ -9,7 +9,7 @@ use weir_budget::{Client, Cost, compute};
 use weir_mutant::Mutant;
 use weir_proto::control::tier_report::Disk;
 use weir_proto::meta::Claim;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
@@ -64,32 +64,32 @@ impl GroupTier {
         self.group.id()
     }
 
-    pub(super) fn cluster(&self) -> Result<&Cluster, StreamFault> {
+    pub(super) fn cluster(&self) -> Result<&Cluster, Fault> {
         self.tier.cluster()
     }
 
     /// The index's totals, by the local replica.
-    pub(crate) async fn state(&self) -> Result<State, StreamFault> {
+    pub(crate) async fn state(&self) -> Result<State, Fault> {
         self.group.host.read_store(tier::state).await
     }
 
     /// The group's record of its bucket, by the local replica.
-    pub(super) async fn bucket_state(&self) -> Result<BucketState, StreamFault> {
+    pub(super) async fn bucket_state(&self) -> Result<BucketState, Fault> {
         self.group.host.read_store(tier::bucket_state).await
     }
 
     /// Both, from one store.
-    pub(super) async fn states(&self) -> Result<(State, BucketState), StreamFault> {
+    pub(super) async fn states(&self) -> Result<(State, BucketState), Fault> {
         self.group.host.read_store(states).await
     }
 
     /// Waits until the local replica has applied all that is committed now.
-    pub(super) async fn catch_up(&self) -> Result<(), StreamFault> {
+    pub(super) async fn catch_up(&self) -> Result<(), Fault> {
         self.group.reader.read_after_barrier(|_| Ok(())).await
     }
 
     /// Begins a new epoch, so that no upload in flight can be published.
-    pub(super) async fn fence(&self) -> Result<(), StreamFault> {
+    pub(super) async fn fence(&self) -> Result<(), Fault> {
         let command = Command {
             fence: true,
             ..Command::default()
@@ -124,7 +124,7 @@ impl GroupTier {
     }
 
     /// Proposes an update for this node's bucket.
-    pub(crate) async fn update(&self, change: impl FnOnce(&mut Update)) -> Result<(), StreamFault> {
+    pub(crate) async fn update(&self, change: impl FnOnce(&mut Update)) -> Result<(), Fault> {
         let mut update = Update {
             location: self.tier.client.url(),
             ..Update::default()
@@ -134,7 +134,7 @@ impl GroupTier {
     }
 
     /// Drops the extents of trimmed and deleted streams. Needs no bucket.
-    pub(super) async fn collect(&self) -> Result<(), StreamFault> {
+    pub(super) async fn collect(&self) -> Result<(), Fault> {
         let mut has_more = self.group.host.read_store(tier::has_dead_ranges).await?;
         while has_more {
             let command = Command {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, ObjectId};
@@ -65,7 +65,7 @@ impl GroupTier {
     }
 
     /// Those of the `listed` objects that the current index lacks.
-    pub(super) async fn unknown_among(&self, listed: BTreeSet<ObjectId>) -> Result<Vec<ObjectId>, StreamFault> {
+    pub(super) async fn unknown_among(&self, listed: BTreeSet<ObjectId>) -> Result<Vec<ObjectId>, Fault> {
         self.group
             .reader
             .read_after_barrier(move |store| unindexed(store, listed))
@@ -93,7 +93,7 @@ impl GroupTier {
         Ok(missing)
     }
 
-    pub(super) fn last_group(&self) -> Result<u64, StreamFault> {
+    pub(super) fn last_group(&self) -> Result<u64, Fault> {
         Ok(self.cluster()?.states.borrow().groups().len() as u64)
     }
 

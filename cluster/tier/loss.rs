@@ -2,7 +2,7 @@
 
 use weir_admin_api::tier::{LostRange, LostStream};
 use weir_proto::control as pb;
-use weir_protocol::{Offset, StreamFault, StreamName};
+use weir_protocol::{Fault, Offset, StreamName};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, LostPage};
@@ -41,7 +41,7 @@ pub(crate) fn scan_lost(store: &dyn Storage, after: Option<&StreamName>) -> Resu
 }
 
 /// What the bucket has lost of a group's streams, by the local replica.
-pub(crate) async fn losses(group: &Group) -> Result<pb::Losses, StreamFault> {
+pub(crate) async fn losses(group: &Group) -> Result<pb::Losses, Fault> {
     let mut losses = pb::Losses::default();
     let mut after = None;
     loop {

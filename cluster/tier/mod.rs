@@ -72,7 +72,7 @@ use thiserror::Error;
 use tokio::sync::Semaphore;
 use weir_bucket::{Bucket, BucketError};
 use weir_proto::control as pb;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 use weir_storage::features::tier::UPLOAD_BITS;
 
@@ -211,7 +211,7 @@ impl Tier {
         self.owner.problem() == Some(Problem::Wrong)
     }
 
-    fn cluster(&self) -> Result<&Cluster, StreamFault> {
+    fn cluster(&self) -> Result<&Cluster, Fault> {
         self.cluster.get().ok_or(NO_GROUP)
     }
 
@@ -240,7 +240,7 @@ pub(crate) enum TierError {
     #[error(transparent)]
     Bucket(#[from] BucketError),
     #[error(transparent)]
-    Group(#[from] StreamFault),
+    Group(#[from] Fault),
     /// This node's bucket is not the group's.
     #[error("{0}")]
     Location(String),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 use weir_storage::features::tier::{self, BoundaryQuery, LocalBoundary};
 
@@ -17,7 +17,7 @@ pub(crate) async fn local_boundary(
     client: &Client,
     group: &Group,
     query: &BoundaryQuery,
-) -> Result<LocalBoundary, StreamFault> {
+) -> Result<LocalBoundary, Fault> {
     match local_boundary_here(group, query.clone()).await {
         Err(fault) if FaultReason::NotServing.caused(&fault) => {
             group
@@ -29,7 +29,7 @@ pub(crate) async fn local_boundary(
     }
 }
 
-async fn local_boundary_here(group: &Group, query: BoundaryQuery) -> Result<LocalBoundary, StreamFault> {
+async fn local_boundary_here(group: &Group, query: BoundaryQuery) -> Result<LocalBoundary, Fault> {
     if group.host.serving().is_none() {
         return Err(NOT_SERVING);
     }

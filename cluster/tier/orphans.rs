@@ -11,7 +11,7 @@ use bytes::Bytes;
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
 use weir_meta::MetaState;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, ObjectId};
@@ -43,7 +43,7 @@ pub(super) fn judge_unindexed(
 }
 
 /// Fails unless all of the objects may be deleted.
-fn require_deletable(objects: &Unowned, facts: &ClusterFacts) -> Result<(), StreamFault> {
+fn require_deletable(objects: &Unowned, facts: &ClusterFacts) -> Result<(), Fault> {
     for (folder, ids) in objects {
         for id in ids {
             match plan::unowned(*folder, *id, facts) {
@@ -127,7 +127,7 @@ impl GroupTier {
     }
 
     /// Those of the `listed` objects that the index lacks, and that this cluster's history cannot have left.
-    pub(super) async fn foreign_among(&self, listed: BTreeSet<ObjectId>) -> Result<Vec<ObjectId>, StreamFault> {
+    pub(super) async fn foreign_among(&self, listed: BTreeSet<ObjectId>) -> Result<Vec<ObjectId>, Fault> {
         let (dispositions, _) = self.judge(Vec::from_iter(listed)).await?;
         Ok(select(&dispositions, Disposition::Keep(Reason::Foreign)))
     }
@@ -147,7 +147,7 @@ impl GroupTier {
     }
 
     /// Must follow the listing that is judged.
-    async fn cluster_facts(&self) -> Result<(ClusterFacts, Arc<MetaState>), StreamFault> {
+    async fn cluster_facts(&self) -> Result<(ClusterFacts, Arc<MetaState>), Fault> {
         let state = self.cluster()?.current_state().await?;
         let facts = ClusterFacts {
             lineage: self.state().await?.lineage(),
@@ -159,7 +159,7 @@ impl GroupTier {
         Ok((facts, state))
     }
 
-    async fn judge(&self, listed: Vec<ObjectId>) -> Result<(Vec<(ObjectId, Disposition)>, GroupFacts), StreamFault> {
+    async fn judge(&self, listed: Vec<ObjectId>) -> Result<(Vec<(ObjectId, Disposition)>, GroupFacts), Fault> {
         let now_ms = self.group.host.now().steady.as_millis();
         let judge = move |store: &dyn Storage| judge_unindexed(store, listed, now_ms);
         self.group.reader.read_after_barrier(judge).await
@@ -198,7 +198,7 @@ impl GroupTier {
         Ok(())
     }
 
-    async fn are_groups_intact(&self, state: &MetaState) -> Result<bool, StreamFault> {
+    async fn are_groups_intact(&self, state: &MetaState) -> Result<bool, Fault> {
         let manager = self.cluster()?.manager.upgrade().ok_or(NO_GROUP)?;
         for id in state.groups().keys() {
             let group = manager.group(id.0).ok_or(NO_GROUP)?;
@@ -220,7 +220,7 @@ impl GroupTier {
 
 impl Tier {
     /// Whether the bucket has all that a group needs, after restoring what the orphans have of its losses.
-    async fn confirm_intact(&self, group: &Arc<Group>) -> Result<bool, StreamFault> {
+    async fn confirm_intact(&self, group: &Arc<Group>) -> Result<bool, Fault> {
         let Some(tier) = self.of(Arc::clone(group)) else {
             return Ok(false);
         };

@@ -13,7 +13,7 @@ use weir_bucket::{BucketError, WRITE_INTERVAL};
 use weir_consensus::raft::rest;
 use weir_meta::Command;
 use weir_proto::meta::{Claim, Marker, Markers};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 
 use super::location::RELOCATE;
@@ -32,7 +32,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a check begins again because another node has replaced the marker.
 const ATTEMPTS: usize = 4;
 
-const UNDECIDED: StreamFault = FaultReason::OwnerUndecided.fault();
+const UNDECIDED: Fault = FaultReason::OwnerUndecided.fault();
 
 pub(crate) const CONTESTED: &str = "another cluster with this id uses the same folder in the bucket, or has used it, \
      so no object is deleted. On the cluster that is the copy, run `weir cluster recover --as-copy`. If the other \
@@ -163,11 +163,11 @@ impl Tier {
     }
 
     /// By this node's copy of the meta group's state.
-    fn markers(&self) -> Result<Markers, StreamFault> {
+    fn markers(&self) -> Result<Markers, Fault> {
         Ok(self.cluster()?.states.borrow().markers().clone())
     }
 
-    async fn started_at(&self) -> Result<u64, StreamFault> {
+    async fn started_at(&self) -> Result<u64, Fault> {
         if let Some(number) = self.owner.renewal.lock().started_at {
             return Ok(number);
         }

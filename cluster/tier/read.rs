@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use tokio::time::{Instant, timeout_at};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::features::tier::{Blocks, Missing, TIERED};
 
 use super::Tier;
@@ -18,7 +18,7 @@ impl ColdTier for Tier {
         max_bytes: u64,
         deadline: Instant,
         blocks: &mut Blocks,
-    ) -> Result<bool, StreamFault> {
+    ) -> Result<bool, Fault> {
         let unreadable = self.cache.load(group, missing, max_bytes, deadline, blocks).await?;
         if unreadable.is_empty() {
             return Ok(false);

@@ -5,7 +5,7 @@ use weir_bucket::BucketError;
 use weir_budget::Client;
 use weir_proto::control::tier_report::Disk;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, StreamFault, StreamName};
+use weir_protocol::{Consistency, Fault, StreamName};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, Block, Candidate, Command, Cut, Extent, Recall};
@@ -71,7 +71,7 @@ impl GroupTier {
     }
 
     /// A recall stops while a disk is tight, as clients' writes need the rest.
-    async fn may_recall(&self, waiter: &Waiter) -> Result<bool, StreamFault> {
+    async fn may_recall(&self, waiter: &Waiter) -> Result<bool, Fault> {
         let state = self.state().await?;
         let has_work = state.recalls && state.payload_bytes > 0;
         if !has_work || self.disk() == Disk::Tight || !self.group.host.leads() {
@@ -83,7 +83,7 @@ impl GroupTier {
     }
 
     /// The blocks of a page of streams that trims have freed in part.
-    async fn cuts_after(&self, after: Option<StreamName>) -> Result<Vec<Cut>, StreamFault> {
+    async fn cuts_after(&self, after: Option<StreamName>) -> Result<Vec<Cut>, Fault> {
         let page = self
             .group
             .host

@@ -13,7 +13,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use weir_meta::ClusterId;
 use weir_proto::control::GroupTier as GroupReport;
 use weir_proto::meta::Marker;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, ObjectId, Update};
 
@@ -26,7 +26,7 @@ use crate::replicas::ReplicaManager;
 const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Begins the lineage of a recovered cluster in a group. `epoch` is the cluster's new one.
-pub(crate) async fn begin_lineage(group: &Group, epoch: u64, knows_all_objects: bool) -> Result<(), StreamFault> {
+pub(crate) async fn begin_lineage(group: &Group, epoch: u64, knows_all_objects: bool) -> Result<(), Fault> {
     let update = Update {
         begin_lineage: Some(((epoch >> u32::BITS) as u32).max(1)),
         unshare: knows_all_objects,
@@ -36,7 +36,7 @@ pub(crate) async fn begin_lineage(group: &Group, epoch: u64, knows_all_objects: 
 }
 
 /// The URL at which this node's replicas have their payload, if they have any in a bucket. Empty if they have not recorded it.
-async fn recorded_location(manager: &ReplicaManager) -> Result<Option<String>, StreamFault> {
+async fn recorded_location(manager: &ReplicaManager) -> Result<Option<String>, Fault> {
     for group in manager.groups().iter().filter(|group| group.host.local().is_some()) {
         let (state, bucket) = group.host.read_store(super::group::states).await?;
         if state.payload_bytes > 0 {

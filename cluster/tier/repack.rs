@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use weir_budget::{Client, Cost, compute};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, Cut, Object, ObjectId, Pack};
@@ -163,7 +163,7 @@ impl GroupTier {
     }
 
     /// Adds the blocks of those `objects` that fit, except lost ones.
-    pub(super) async fn add_objects(&self, mut pack: Pack, objects: Vec<Object>) -> Result<(Pack, Added), StreamFault> {
+    pub(super) async fn add_objects(&self, mut pack: Pack, objects: Vec<Object>) -> Result<(Pack, Added), Fault> {
         let mut added = Added::default();
         let mut moved = Vec::new();
         let mut taken = Size::default();

@@ -7,7 +7,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use weir_budget::{Client, Cost, compute};
 use weir_proto::meta::Claim;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::features::tier::{self, Block, Cut, Extent, MAX_BLOCK_BYTES, OBJECT_BYTES, ObjectId, Salvage};
 
 use super::cache::spans;
@@ -117,7 +117,7 @@ impl GroupTier {
         Ok(salvage)
     }
 
-    async fn begin_search(&self, wanted: Vec<Extent>) -> Result<Salvage, StreamFault> {
+    async fn begin_search(&self, wanted: Vec<Extent>) -> Result<Salvage, Fault> {
         self.group
             .host
             .read_store(move |store| Salvage::for_store(store, &wanted))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::stream::{self, StreamExt as _};
 use weir_proto::meta::Claim;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::features::tier::{self, Object, ObjectId};
 
 use super::{CONCURRENT_OBJECTS, GroupTier, TierError};
@@ -65,7 +65,7 @@ impl GroupTier {
         result
     }
 
-    async fn leaving_objects(&self) -> Result<BTreeSet<ObjectId>, StreamFault> {
+    async fn leaving_objects(&self) -> Result<BTreeSet<ObjectId>, Fault> {
         let mut objects = BTreeSet::new();
         let mut after = None;
         loop {

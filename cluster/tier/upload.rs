@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use weir_proto::control::tier_report::Disk;
 use weir_proto::meta::Claim;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{StreamFault, StreamName};
+use weir_protocol::{Fault, StreamName};
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, Object, Pack, ScanPage};
 
@@ -64,7 +64,7 @@ impl Leader {
         Ok(())
     }
 
-    async fn repack_queue(&self) -> Result<Vec<Object>, StreamFault> {
+    async fn repack_queue(&self) -> Result<Vec<Object>, Fault> {
         let read = |store: &dyn Storage| tier::repack_queue(store, repack::MAX_OBJECTS);
         Ok(repack::order(self.tier.group.host.read_store(read).await?))
     }
@@ -108,7 +108,7 @@ impl Leader {
 }
 
 impl GroupTier {
-    pub(super) async fn scan(&self, after: Option<StreamName>, age: Duration) -> Result<ScanPage, StreamFault> {
+    pub(super) async fn scan(&self, after: Option<StreamName>, age: Duration) -> Result<ScanPage, Fault> {
         let now = self.group.host.now();
         self.group
             .host
@@ -117,7 +117,7 @@ impl GroupTier {
     }
 
     /// Moves payload from the front of `due` into the pack, until that is full.
-    async fn add_rows(&self, mut pack: Pack, due: &mut Due) -> Result<Pack, StreamFault> {
+    async fn add_rows(&self, mut pack: Pack, due: &mut Due) -> Result<Pack, Fault> {
         let mut streams = std::mem::take(&mut due.streams);
         let fill = move |store: &dyn Storage| {
             let store = store.require_replica()?;

@@ -7,7 +7,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, Shared, try_join_all};
 use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
 use weir_bucket::BucketError;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, Extent, ObjectId, TIERED};
@@ -195,7 +195,7 @@ impl GroupTier {
         self.report(undecided, &unconfirmed_nodes).await
     }
 
-    async fn suspects(&self, ids: Vec<ObjectId>) -> Result<Vec<Suspect>, StreamFault> {
+    async fn suspects(&self, ids: Vec<ObjectId>) -> Result<Vec<Suspect>, Fault> {
         self.group
             .reader
             .read_after_barrier(|store| read_suspects(store, ids))
@@ -265,7 +265,7 @@ impl GroupTier {
         Ok(())
     }
 
-    async fn record_suspects(&self, verified: &[ObjectId], undecided: &[Suspect]) -> Result<(), StreamFault> {
+    async fn record_suspects(&self, verified: &[ObjectId], undecided: &[Suspect]) -> Result<(), Fault> {
         let listed = self.bucket_state().await?.suspects;
         let changes = plan::suspect_changes(&listed, verified, undecided);
         if changes == SuspectChanges::default() {

@@ -10,16 +10,16 @@ use crate::import::{Imported, Part};
 
 use crate::usage::PrefixUsage;
 use crate::{
-    Append, AppendFailure, Appended, Consistency, Create, CreateFailure, Created, DeleteFailure, Described,
-    HeadFailure, Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom,
-    ReadResult, StreamFault, StreamMetadata, StreamName, TailWatch, TrimFailure, WriteOptions, WriteResult,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
+    Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult,
+    StreamMetadata, StreamName, TailWatch, TrimError, WriteOptions, WriteResult,
 };
 
 /// The result of a read. It holds memory if its first message is larger than the read's limit.
 pub type HeldRead = Held<Described<ReadResult>>;
 
 /// An append in progress.
-pub type Appending<'a> = Pin<Box<dyn Future<Output = WriteResult<Appended, AppendFailure>> + Send + 'a>>;
+pub type Appending<'a> = Pin<Box<dyn Future<Output = WriteResult<Appended, AppendError>> + Send + 'a>>;
 
 /// All operations on streams. A write is durable when its call returns.
 ///
@@ -33,7 +33,7 @@ pub trait StreamApi: Send + Sync {
         name: &StreamName,
         create: Create,
         options: WriteOptions,
-    ) -> WriteResult<Created, CreateFailure>;
+    ) -> WriteResult<Created, CreateError>;
 
     /// Appends, closes, or does both atomically. It changes nothing before its future is polled.
     ///
@@ -52,7 +52,7 @@ pub trait StreamApi: Send + Sync {
         client: &Client,
         name: &StreamName,
         precondition: Precondition,
-    ) -> WriteResult<(), DeleteFailure>;
+    ) -> WriteResult<(), DeleteError>;
 
     /// Drops the messages before an offset. Returns the earliest offset, which never goes back.
     async fn trim(
@@ -61,13 +61,13 @@ pub trait StreamApi: Send + Sync {
         name: &StreamName,
         before: ReadFrom,
         precondition: Precondition,
-    ) -> WriteResult<Offset, TrimFailure>;
+    ) -> WriteResult<Offset, TrimError>;
 
     /// Adds a part to an import. Nobody sees any part before the last, and no other write comes between them.
-    async fn import(&self, client: &Client, name: &StreamName, part: Part) -> WriteResult<Imported, CreateFailure>;
+    async fn import(&self, client: &Client, name: &StreamName, part: Part) -> WriteResult<Imported, CreateError>;
 
     /// Discards the unfinished import with this id, if there is one.
-    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateFailure>;
+    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateError>;
 
     /// Returns a stream's metadata. Does not renew its TTL.
     async fn head(
@@ -75,10 +75,10 @@ pub trait StreamApi: Send + Sync {
         client: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadFailure>;
+    ) -> Result<Described<StreamMetadata>, HeadError>;
 
     /// Reads stored messages without waiting for new ones.
-    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure>;
+    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError>;
 
     /// The first message boundary in `range` from which the rest of `range` can be read without object storage.
     ///
@@ -98,13 +98,13 @@ pub trait StreamApi: Send + Sync {
         request: ListRequest,
         filter: &ListFilter,
         consistency: Consistency,
-    ) -> Result<Held<ListPage>, StreamFault>;
+    ) -> Result<Held<ListPage>, Fault>;
 
     /// Adds up the streams at and below a path, which has no slash at either end.
-    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, StreamFault>;
+    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, Fault>;
 
     /// Watches a stream's tail, starting with this call. To miss no append, watch first and then read.
-    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadFailure>;
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError>;
 
     /// Whether this server may be missing changes to a stream, as it has lost contact with its leader.
     fn is_cut_off(&self, name: &StreamName) -> bool;

@@ -3,7 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `api` | the trait `StreamApi`, between the front end and the cluster |
-//! | `operation`, `failure` | its requests, results and errors |
+//! | `operation`, `error` | its requests, results and errors |
 //! | `reason` | the reasons of those errors, and their texts |
 //! | `validity` | what is wrong with a write, whatever is stored |
 //! | `write` | the options of a write, and its preconditions |
@@ -45,8 +45,8 @@ pub mod content_type;
 pub mod cursor;
 mod described;
 mod digits;
+pub mod error;
 mod etag;
-pub mod failure;
 pub mod feature;
 pub mod headers;
 pub mod import;
@@ -74,10 +74,8 @@ mod write;
 
 pub use content_type::ContentType;
 pub use described::Described;
+pub use error::{AppendError, AsFault, CreateError, DeleteError, Fault, HeadError, ReadError, TrimError};
 pub use etag::{ETag, Incarnation, Reach};
-pub use failure::{
-    AppendFailure, CreateFailure, DeleteFailure, HasFault, HeadFailure, ReadFailure, StreamFault, TrimFailure,
-};
 pub use feature::Feature;
 pub use lengths::Lengths;
 pub use lifetime::Lifetime;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-use crate::failure::ReadFailure;
+use crate::error::ReadError;
 
 /// A position in a stream: the number of stored bytes before it.
 ///
@@ -96,12 +96,12 @@ pub enum ReadFrom {
 
 impl ReadFrom {
     /// The offset in a stream that can be read from `earliest` to `tail`.
-    pub fn offset_in(self, earliest: Offset, tail: Offset) -> Result<Offset, ReadFailure> {
+    pub fn offset_in(self, earliest: Offset, tail: Offset) -> Result<Offset, ReadError> {
         match self {
             Self::Start => Ok(earliest),
             Self::Now => Ok(tail),
-            Self::At(offset) if offset < earliest => Err(ReadFailure::OffsetTrimmed(earliest)),
-            Self::At(offset) if offset > tail => Err(ReadFailure::OffsetBeyondTail),
+            Self::At(offset) if offset < earliest => Err(ReadError::OffsetTrimmed(earliest)),
+            Self::At(offset) if offset > tail => Err(ReadError::OffsetBeyondTail),
             Self::At(offset) => Ok(offset),
         }
     }

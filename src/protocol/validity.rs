@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::failure::AppendFailure;
+use crate::error::AppendError;
 use crate::json::{self, JsonError};
 use crate::lifetime::LifetimeError;
 use crate::producer::ProducerHeadersError;
@@ -71,11 +71,11 @@ pub fn framed(content_type: Option<&ContentType>, payload: &Payload) -> Result<P
 
 /// The error that comes before that of an invalid body (protocol section 5.2), if the stream has one for this append.
 #[must_use]
-pub fn prior_failure(stream: &StreamMetadata, content_type: Option<&ContentType>) -> Option<AppendFailure> {
+pub fn prior_failure(stream: &StreamMetadata, content_type: Option<&ContentType>) -> Option<AppendError> {
     if stream.closed {
         let next_offset = stream.next_offset;
-        return Some(AppendFailure::Closed { next_offset });
+        return Some(AppendError::Closed { next_offset });
     }
     let is_mismatch = content_type.is_some_and(|given| !given.same_media_type(&stream.content_type));
-    is_mismatch.then(|| AppendFailure::ContentTypeMismatch(stream.content_type.clone()))
+    is_mismatch.then(|| AppendError::ContentTypeMismatch(stream.content_type.clone()))
 }

@@ -2,10 +2,9 @@
 
 pub use tokio::sync::broadcast::error::RecvError;
 pub use weir_protocol::{
-    AppendFailure as AppendError, Appended, ContentType, CreateFailure as CreateError, CreateStreamResult, Created,
-    DeleteFailure as DeleteError, ForkRequest, HeadFailure as HeadError, Lifetime, ListRequest, Offset, Payload,
-    ProducerHeaders, ReadFailure as ReadError, ReadFrom, ReadResult, StreamFault as Fault, StreamFault as ListError,
-    StreamMetadata, StreamName, StreamSeq, Timestamp,
+    AppendError, Appended, ContentType, CreateError, CreateStreamResult, Created, DeleteError, Fault,
+    Fault as ListError, ForkRequest, HeadError, Lifetime, ListRequest, Offset, Payload, ProducerHeaders, ReadError,
+    ReadFrom, ReadResult, StreamMetadata, StreamName, StreamSeq, Timestamp,
 };
 
 pub use crate::backends::Location;

@@ -1,7 +1,7 @@
 //! Refusals, with the protocol's codes.
 
 use thiserror::Error;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $variant:ident = $number:literal $status:literal $name:literal;)+) => {
@@ -136,9 +136,9 @@ pub enum SubscriptionFailure {
     /// The links of a deleted subscription with this id are being removed. Each attempt removes more of them.
     #[error("{STILL_DELETING}")]
     StillDeleting,
-    /// See [`StreamFault`].
+    /// See [`Fault`].
     #[error(transparent)]
-    Fault(#[from] StreamFault),
+    Fault(#[from] Fault),
 }
 
 impl SubscriptionFailure {
@@ -162,17 +162,17 @@ impl From<SubscriptionFailure> for Refusal {
     }
 }
 
-fn code_of(fault: &StreamFault) -> Code {
+fn code_of(fault: &Fault) -> Code {
     match fault {
-        StreamFault::Unavailable(_) => Code::Unavailable,
-        StreamFault::Overloaded => Code::Overloaded,
-        StreamFault::OutcomeUnknown => Code::OutcomeUnknown,
-        StreamFault::Unsupported(_) | StreamFault::TooManyStreams => Code::NotSupported,
-        StreamFault::QuotaExceeded { .. } | StreamFault::StorageFull | StreamFault::MemoryFull => Code::StorageFull,
-        StreamFault::TooLarge => Code::TooLarge,
-        StreamFault::Storage(_) | StreamFault::Damaged { .. } => Code::Internal,
-        StreamFault::LoginNeeded | StreamFault::LoginEnded => Code::LoginNeeded,
-        StreamFault::Forbidden { .. } => Code::Forbidden,
-        StreamFault::LimitReached { .. } => Code::LimitReached,
+        Fault::Unavailable(_) => Code::Unavailable,
+        Fault::Overloaded => Code::Overloaded,
+        Fault::OutcomeUnknown => Code::OutcomeUnknown,
+        Fault::Unsupported(_) | Fault::TooManyStreams => Code::NotSupported,
+        Fault::QuotaExceeded { .. } | Fault::StorageFull | Fault::MemoryFull => Code::StorageFull,
+        Fault::TooLarge => Code::TooLarge,
+        Fault::Storage(_) | Fault::Damaged { .. } => Code::Internal,
+        Fault::LoginNeeded | Fault::LoginEnded => Code::LoginNeeded,
+        Fault::Forbidden { .. } => Code::Forbidden,
+        Fault::LimitReached { .. } => Code::LimitReached,
     }
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 
 use super::method::Method;
 use crate::limits::{PERMIT_TIMEOUT, RESPONSE_OVERHEAD_BYTES};
@@ -79,7 +79,7 @@ impl MemoryPermit {
     ///
     /// # Errors
     /// As [`MemoryPermit::acquire`].
-    pub async fn acquire_for_fork(&mut self, payload_bytes: u64) -> Result<(), StreamFault> {
+    pub async fn acquire_for_fork(&mut self, payload_bytes: u64) -> Result<(), Fault> {
         if let Some(forks) = self.forks.take() {
             self.release();
             self.budget = Some(forks);
@@ -91,7 +91,7 @@ impl MemoryPermit {
     ///
     /// # Errors
     /// As [`MemoryPermit::acquire`].
-    pub async fn acquire_for_tier(&mut self, payload_bytes: u64) -> Result<(), StreamFault> {
+    pub async fn acquire_for_tier(&mut self, payload_bytes: u64) -> Result<(), Fault> {
         if let Some(tiered) = self.tiered.take() {
             self.release();
             self.budget = Some(tiered);
@@ -103,7 +103,7 @@ impl MemoryPermit {
     ///
     /// # Errors
     /// When there is not enough memory in time.
-    pub async fn acquire(&mut self, payload_bytes: u64) -> Result<(), StreamFault> {
+    pub async fn acquire(&mut self, payload_bytes: u64) -> Result<(), Fault> {
         let Some(budget) = self.budget.clone() else {
             return Ok(());
         };
@@ -120,7 +120,7 @@ impl MemoryPermit {
             }
             _ => {
                 self.is_refused = true;
-                Err(StreamFault::Overloaded)
+                Err(Fault::Overloaded)
             }
         }
     }

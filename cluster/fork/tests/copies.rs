@@ -70,7 +70,7 @@ async fn restore_omits_forks_created_or_deleted_during_backup() {
                     world.delete(fork).await;
                 }
                 world.settle_all().await;
-                assert_eq!(world.head(&late).await, Err(HeadFailure::NotFound));
+                assert_eq!(world.head(&late).await, Err(HeadError::NotFound));
             }
             _ => {}
         }
@@ -87,7 +87,7 @@ async fn restore_omits_forks_created_or_deleted_during_backup() {
     );
     new.settle_all().await;
     for gone in [&late, &came, &went, &beside, &far] {
-        assert_eq!(new.head(gone).await, Err(HeadFailure::NotFound), "{gone}");
+        assert_eq!(new.head(gone).await, Err(HeadError::NotFound), "{gone}");
     }
     // Their names are free, and the source that is left is kept for its one fork.
     new.made(&came, fork(&kept, Some(1), 0)).await;

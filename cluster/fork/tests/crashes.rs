@@ -42,11 +42,7 @@ async fn crash_during_create_loses_and_leaks_nothing() {
                 assert_eq!(world.references().await.len(), 1);
                 if deletes_source_first {
                     world.delete(&source).await;
-                    assert_eq!(
-                        world.head(&source).await,
-                        Err(HeadFailure::Gone),
-                        "{step:?}: it is kept"
-                    );
+                    assert_eq!(world.head(&source).await, Err(HeadError::Gone), "{step:?}: it is kept");
                 }
                 // Too early to decide whether the fork can still be created.
                 world.pass(29);
@@ -56,7 +52,7 @@ async fn crash_during_create_loses_and_leaks_nothing() {
                 world.pass(40);
                 world.reconcile().await;
                 if step == Step::Retained {
-                    assert_eq!(world.head(&name).await, Err(HeadFailure::NotFound));
+                    assert_eq!(world.head(&name).await, Err(HeadError::NotFound));
                 } else {
                     assert_eq!(world.all(&name).await, "a");
                     world.append(&name, &["z"]).await;
@@ -69,7 +65,7 @@ async fn crash_during_create_loses_and_leaks_nothing() {
                 if deletes_source_first {
                     assert_eq!(
                         world.head(&source).await,
-                        Err(HeadFailure::NotFound),
+                        Err(HeadError::NotFound),
                         "{step:?}: it is collected"
                     );
                 } else {
@@ -105,13 +101,10 @@ async fn late_create_is_refused_permanently() {
     assert_eq!((probed.exists, probed.decided), (false, true));
     let refused = world.adopt(&other, &create, &late).await;
     assert!(
-        matches!(
-            refused,
-            Err(CreateFailure::Fault(weir_protocol::StreamFault::Unavailable(_)))
-        ),
+        matches!(refused, Err(CreateError::Fault(weir_protocol::Fault::Unavailable(_)))),
         "{refused:?}"
     );
-    assert_eq!(world.head(&other).await, Err(HeadFailure::NotFound));
+    assert_eq!(world.head(&other).await, Err(HeadError::NotFound));
     // Setting the clock back does not extend the time limit, which depends on the steady clock.
     world.clock.wall_ms.fetch_sub(25_000, Ordering::SeqCst);
     assert!(world.adopt(&other, &create, &late).await.is_err());
@@ -129,14 +122,14 @@ async fn create_without_effect_leaks_no_reference() {
     let create = fork(&source, None, 0);
     assert_eq!(
         world.create(&name, create.clone()).await,
-        Err(CreateFailure::ConfigMismatch(Mismatch::ForkOrigin))
+        Err(CreateError::ConfigMismatch(Mismatch::ForkOrigin))
     );
     world.assert_no_leak().await;
     // The name was taken after it was checked, and then the node failed.
     let retained = world.retain(&name, &create).await.unwrap();
     assert_eq!(
         world.adopt(&name, &create, &retained).await,
-        Err(CreateFailure::ConfigMismatch(Mismatch::ForkOrigin))
+        Err(CreateError::ConfigMismatch(Mismatch::ForkOrigin))
     );
     assert_eq!(world.references().await, std::slice::from_ref(&retained.reference));
     world.pass(61);
@@ -164,7 +157,7 @@ async fn create_without_effect_leaks_no_reference() {
     };
     world.made(&world.name("branch", 4), branch).await;
     world.pass(2);
-    assert_eq!(world.create(&held, create.clone()).await, Err(CreateFailure::NameHeld));
+    assert_eq!(world.create(&held, create.clone()).await, Err(CreateError::NameHeld));
     world.assert_no_leak().await;
 
     // Two nodes create the same fork. One reference stays.
@@ -186,11 +179,11 @@ async fn create_without_effect_leaks_no_reference() {
     assert_eq!(world.references().await, left);
     assert_eq!(
         world.create(&name, fork(&source, Some(1), 0)).await,
-        Err(CreateFailure::ConfigMismatch(Mismatch::ForkOrigin))
+        Err(CreateError::ConfigMismatch(Mismatch::ForkOrigin))
     );
     assert_eq!(
         world.create(&world.name("after", 3), fork(&source, Some(1), 0)).await,
-        Err(CreateFailure::SourceGone)
+        Err(CreateError::SourceGone)
     );
 }
 
@@ -224,7 +217,7 @@ async fn release_is_resent_until_acknowledged() {
         world.made(&name, text()).await;
         world.settle().await;
         world.assert_no_leak().await;
-        assert_eq!(world.head(&source).await, Err(HeadFailure::NotFound));
+        assert_eq!(world.head(&source).await, Err(HeadError::NotFound));
         // The source's name may belong to another stream when a release is repeated.
         world.made(&source, text()).await;
         world.append(&source, &["new"]).await;
@@ -252,7 +245,7 @@ async fn delete_of_last_fork_removes_deleted_chain() {
     world.reconcile().await;
     assert_eq!(world.references().await.len(), 4);
     for name in &names[..4] {
-        assert_eq!(world.head(name).await, Err(HeadFailure::Gone));
+        assert_eq!(world.head(name).await, Err(HeadError::Gone));
     }
     assert_eq!(world.all(&names[4]).await, "01234");
     world.delete(&names[4]).await;
@@ -260,7 +253,7 @@ async fn delete_of_last_fork_removes_deleted_chain() {
     world.settle_all().await;
     world.assert_no_leak().await;
     for name in &names {
-        assert_eq!(world.head(name).await, Err(HeadFailure::NotFound));
+        assert_eq!(world.head(name).await, Err(HeadError::NotFound));
     }
 }
 
@@ -285,11 +278,11 @@ async fn expired_fork_releases_source() {
     world.pass(20);
     // The groups' background tasks do this without help.
     let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-    while world.head(&source).await != Err(HeadFailure::NotFound) {
+    while world.head(&source).await != Err(HeadError::NotFound) {
         assert!(tokio::time::Instant::now() < deadline, "the source is not collected");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(world.head(&name).await, Err(HeadFailure::NotFound));
+    assert_eq!(world.head(&name).await, Err(HeadError::NotFound));
     world.settle_all().await;
     world.assert_no_leak().await;
 }

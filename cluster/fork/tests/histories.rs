@@ -1,6 +1,6 @@
 //! Random histories: eight groups give the same responses as one store.
 
-use weir_protocol::{DeleteFailure, Run};
+use weir_protocol::{DeleteError, Run};
 use weir_storage::command::{self, Batch, Operation};
 use weir_storage::contract::Storage as _;
 use weir_storage::{MemoryStorage, Moment};
@@ -27,7 +27,7 @@ fn random_offset(random: &mut fastrand::Rng, one: &MemoryStorage, source: &Strea
     let read = one
         .read(source, ReadFrom::Start, 1 << 20, now)
         .map(|read| response(read.value))
-        .map_err(ReadFailure::from);
+        .map_err(ReadError::from);
     let (_, lengths, ..) = read.unwrap_or_default();
     match random.u8(..4) {
         0 => random.u64(..40),
@@ -76,7 +76,7 @@ async fn run(seed: u64) {
     for step in 0..STEPS {
         let now = Moment::from(world.clock.now());
         let name = &names[random.usize(..names.len())];
-        let is_free = one.head(name, now) == Err(HeadFailure::NotFound);
+        let is_free = one.head(name, now) == Err(HeadError::NotFound);
         let is_json = names.iter().position(|other| other == name).unwrap() % 2 == 0;
         let context = format!("seed {seed}, step {step}, {name}");
         match random.u8(..10) {
@@ -106,7 +106,7 @@ async fn run(seed: u64) {
             5..=6 => {
                 let expected = plain(execute(&one, command::Delete::new(name.clone()), now));
                 assert_eq!(world.try_delete(name).await, expected, "{context}");
-                assert!(!matches!(expected, Err(DeleteFailure::Fault(_))));
+                assert!(!matches!(expected, Err(DeleteError::Fault(_))));
                 world.settle_all().await;
             }
             _ => {
@@ -119,7 +119,7 @@ async fn run(seed: u64) {
                 let expected = one
                     .read(name, from, max_bytes, now)
                     .map(|read| response(read.value))
-                    .map_err(ReadFailure::from);
+                    .map_err(ReadError::from);
                 let read = world.read(name, from, max_bytes).await.map(response);
                 assert_eq!(read, expected, "{context}: {from:?}, {max_bytes}");
                 bytes_read += expected.map_or(0, |(bytes, ..)| bytes.len());
@@ -139,7 +139,7 @@ async fn run(seed: u64) {
             read,
             one.read(name, ReadFrom::Start, 1 << 20, world.clock.now().into())
                 .map(|read| response(read.value))
-                .map_err(ReadFailure::from),
+                .map_err(ReadError::from),
             "{name}"
         );
     }
@@ -156,10 +156,10 @@ async fn run(seed: u64) {
     for name in &names {
         assert_eq!(
             one.head(name, world.clock.now().into()),
-            Err(HeadFailure::NotFound),
+            Err(HeadError::NotFound),
             "{name}"
         );
-        assert_eq!(world.head(name).await, Err(HeadFailure::NotFound), "{name}");
+        assert_eq!(world.head(name).await, Err(HeadError::NotFound), "{name}");
     }
 }
 

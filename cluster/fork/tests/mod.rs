@@ -14,9 +14,9 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use weir_budget::Client;
 use weir_protocol::{
-    Append, AppendFailure, Appended, Clock, Consistency, ContentType, Create, CreateFailure, CreateStreamResult,
-    Created, DeleteFailure, ForkRequest, HeadFailure, Lifetime, Offset, Payload, Read, ReadFailure, ReadFrom,
-    ReadResult, StreamFault, StreamName, Timestamp, WriteResult,
+    Append, AppendError, Appended, Clock, Consistency, ContentType, Create, CreateError, CreateStreamResult, Created,
+    DeleteError, Fault, ForkRequest, HeadError, Lifetime, Offset, Payload, Read, ReadError, ReadFrom, ReadResult,
+    StreamName, Timestamp, WriteResult,
 };
 use weir_storage::{Reference, ResolvedOrigin, Retained};
 
@@ -116,7 +116,7 @@ fn messages(result: &ReadResult) -> Vec<String> {
 }
 
 /// The result of a write without a precondition.
-fn plain<T, E: From<StreamFault>>(result: WriteResult<T, E>) -> Result<T, E> {
+fn plain<T, E: From<Fault>>(result: WriteResult<T, E>) -> Result<T, E> {
     result
         .map(|written| written.result)
         .map_err(weir_storage::command::unconditional)
@@ -163,7 +163,7 @@ impl World {
         names.next().unwrap()
     }
 
-    async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateFailure> {
+    async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
         plain(
             self.streams()
                 .create(Client::node(), name, create, Default::default())
@@ -171,7 +171,7 @@ impl World {
         )
     }
 
-    async fn try_append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendFailure> {
+    async fn try_append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
         plain(
             self.streams()
                 .append(Client::node(), name, append, Default::default())
@@ -179,7 +179,7 @@ impl World {
         )
     }
 
-    async fn try_delete(&self, name: &StreamName) -> Result<(), DeleteFailure> {
+    async fn try_delete(&self, name: &StreamName) -> Result<(), DeleteError> {
         plain(self.streams().delete(Client::node(), name, Default::default()).await)
     }
 
@@ -196,7 +196,7 @@ impl World {
         self.try_delete(name).await.unwrap();
     }
 
-    async fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadFailure> {
+    async fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadError> {
         let read = Read {
             from,
             max_bytes,
@@ -215,7 +215,7 @@ impl World {
         messages(&result).concat()
     }
 
-    async fn head(&self, name: &StreamName) -> Result<(), HeadFailure> {
+    async fn head(&self, name: &StreamName) -> Result<(), HeadError> {
         self.streams()
             .head(Client::node(), name, Consistency::Linearizable)
             .await
@@ -224,7 +224,7 @@ impl World {
 
     // The steps of creating a fork, so that tests can leave some out.
 
-    async fn retain(&self, name: &StreamName, create: &Create) -> Result<Retained, CreateFailure> {
+    async fn retain(&self, name: &StreamName, create: &Create) -> Result<Retained, CreateError> {
         let fork_id = self.last_fork_id.fetch_add(1, Ordering::SeqCst) + 1;
         let request = create.fork.clone().unwrap();
         Ok(self
@@ -235,7 +235,7 @@ impl World {
             .0)
     }
 
-    async fn adopt(&self, name: &StreamName, create: &Create, retained: &Retained) -> Result<Created, CreateFailure> {
+    async fn adopt(&self, name: &StreamName, create: &Create, retained: &Retained) -> Result<Created, CreateError> {
         let given = ResolvedOrigin::Retained(retained.clone());
         let written = self
             .streams()

@@ -36,7 +36,7 @@ async fn read_across_groups_stops_at_limit() {
     assert_eq!(read(12, 100).await, ("five".to_owned(), 16, true));
     assert_eq!(read(16, 100).await, (String::new(), 16, true));
     let beyond = ReadFrom::At(Offset::new(17).unwrap());
-    assert_eq!(world.read(&name, beyond, 1).await, Err(ReadFailure::OffsetBeyondTail));
+    assert_eq!(world.read(&name, beyond, 1).await, Err(ReadError::OffsetBeyondTail));
     let now = world.read(&name, ReadFrom::Now, 100).await.unwrap();
     assert!(now.is_empty() && now.at_tail);
 
@@ -81,14 +81,14 @@ async fn create_with_boundary_in_inherited_data() {
         assert_eq!(end("second", 8, 1).await, Ok(11));
         assert_eq!(end("across", 0, 3).await, Ok(19));
         assert_eq!(end("all", 0, 4).await, Ok(22));
-        assert_eq!(end("too-many", 0, 5).await, Err(CreateFailure::ForkSubOffsetOvershoot));
+        assert_eq!(end("too-many", 0, 5).await, Err(CreateError::ForkSubOffsetOvershoot));
         let far = NEAR_SUB_OFFSET + 1;
         assert_eq!(
             end("far-too-many", 0, far).await,
-            Err(CreateFailure::ForkSubOffsetOvershoot)
+            Err(CreateError::ForkSubOffsetOvershoot)
         );
-        assert_eq!(end("inside", 3, 0).await, Err(CreateFailure::ForkOffsetInvalid));
-        assert_eq!(end("beyond", 23, 0).await, Err(CreateFailure::ForkOffsetBeyondTail));
+        assert_eq!(end("inside", 3, 0).await, Err(CreateError::ForkOffsetInvalid));
+        assert_eq!(end("beyond", 23, 0).await, Err(CreateError::ForkOffsetBeyondTail));
         let again = world.create(&name("across"), fork(&middle, Some(0), 3)).await.unwrap();
         assert_eq!(again.status, CreateStreamResult::AlreadyExists);
         assert_eq!(world.all(&name("across")).await, "{\"a\":1},22,{\"a\":1},");
@@ -96,7 +96,7 @@ async fn create_with_boundary_in_inherited_data() {
         let inside = ReadFrom::At(Offset::new(3).unwrap());
         assert_eq!(
             world.read(&name("across"), inside, 9).await,
-            Err(ReadFailure::OffsetInvalid)
+            Err(ReadError::OffsetInvalid)
         );
     }
 }
@@ -121,8 +121,8 @@ async fn create_with_large_sub_offset() {
             (NEAR_SUB_OFFSET, Ok(2 * NEAR_SUB_OFFSET)),
             (NEAR_SUB_OFFSET + 1, Ok(2 * NEAR_SUB_OFFSET + 2)),
             (count, Ok(2 * count)),
-            (count + 1, Err(CreateFailure::ForkSubOffsetOvershoot)),
-            (u64::MAX, Err(CreateFailure::ForkSubOffsetOvershoot)),
+            (count + 1, Err(CreateError::ForkSubOffsetOvershoot)),
+            (u64::MAX, Err(CreateError::ForkSubOffsetOvershoot)),
         ] {
             let name = world.name(&format!("n-{group}-{sub_offset}"), group);
             let created = world.create(&name, fork(&source, Some(0), sub_offset)).await;
@@ -214,7 +214,7 @@ async fn boundary_in_large_message_is_found_before_proposing() {
     };
     let refused = world.create(&world.name("wrong", 0), twice_wrong).await;
     assert!(
-        matches!(refused, Err(CreateFailure::SourceTypeMismatch(_))),
+        matches!(refused, Err(CreateError::SourceTypeMismatch(_))),
         "{refused:?}"
     );
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use weir_consensus::blocking::{blocking, blocking_write};
 use weir_consensus::raft::rest;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::command::Command;
 use weir_storage::features::split::Phase;
 use weir_storage::{MemtableBudget, StorageError};
@@ -163,7 +163,7 @@ impl Host {
     /// the node at every start. With other replicas, it only takes the damaged one offline for its repair.
     ///
     /// An expiry is always rehearsed. That reads its many records now, when no write has to wait for them.
-    pub(crate) async fn rehearse(&self, command: &Command) -> Result<(), StreamFault> {
+    pub(crate) async fn rehearse(&self, command: &Command) -> Result<(), Fault> {
         let is_housekeeping = matches!(
             command,
             Command::Expire(_)
@@ -185,7 +185,7 @@ impl Host {
         let command = command.clone();
         // Boxed, as every write's future would otherwise have its size.
         match Box::pin(self.read_replica_store(move |store| store.rehearse(at, command))).await {
-            Err(damage @ StreamFault::Damaged { .. }) if must_be_intact => Err(damage),
+            Err(damage @ Fault::Damaged { .. }) if must_be_intact => Err(damage),
             // Applying the command reports any other failure.
             _ => Ok(()),
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use weir_consensus::blocking::blocking;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::StorageError;
 use weir_storage::contract::{Replication, Storage};
 
@@ -55,7 +55,7 @@ impl Host {
     pub(crate) async fn read_store<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, StreamFault> {
+    ) -> Result<T, Fault> {
         let local = self.local().ok_or(NOT_SERVING)?;
         Ok(self.with_storage(&local, read).await??)
     }
@@ -64,7 +64,7 @@ impl Host {
     pub(crate) async fn read_replica_store<T: Default + Send + 'static>(
         &self,
         read: impl FnOnce(&dyn Replication) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, StreamFault> {
+    ) -> Result<T, Fault> {
         self.read_store(|storage| storage.replica().map_or_else(|| Ok(T::default()), read))
             .await
     }
@@ -83,7 +83,7 @@ impl Host {
         &self,
         local: &LocalReplica,
         read: impl FnOnce(&dyn Storage) -> T + Send + 'static,
-    ) -> Result<T, StreamFault> {
+    ) -> Result<T, Fault> {
         let storage = local.machine.store();
         if !self.context.blocking_reads {
             return Ok(read(&*storage));
@@ -92,13 +92,13 @@ impl Host {
         let acquire = Arc::clone(&self.context.reads).acquire_owned();
         let permit = match tokio::time::timeout(READ_TIMEOUT, acquire).await {
             Ok(Ok(permit)) => permit,
-            _ => return Err(StreamFault::Overloaded),
+            _ => return Err(Fault::Overloaded),
         };
         let task = blocking(move || {
             // The read runs to its end even if its caller is gone, so the permit goes with it.
             let _permit = permit;
             read(&*storage)
         });
-        task.await.map_err(|error| StreamFault::Storage(error.to_string()))
+        task.await.map_err(|error| Fault::Storage(error.to_string()))
     }
 }

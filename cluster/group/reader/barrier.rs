@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::{mpsc, oneshot, watch as signal};
 use tokio::time::Instant;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 
 use crate::group::faults::NOT_SERVING;
@@ -23,7 +23,7 @@ use crate::group::wait::until_changed;
 use crate::group::writer::Writer;
 use crate::limits::{LEADER_PAUSE, MAX_READ_LAG, MAX_WAITING_READS, READ_TIMEOUT};
 
-const NO_READ_INDEX: StreamFault = FaultReason::NoReadIndex.fault();
+const NO_READ_INDEX: Fault = FaultReason::NoReadIndex.fault();
 
 /// The reads that wait for a read index.
 pub(crate) struct ReadBarrier {
@@ -34,7 +34,7 @@ pub(crate) struct ReadBarrier {
     pub(super) forwarded: ForwardedReads,
 }
 
-type Waiter = oneshot::Sender<Result<Arc<LocalReplica>, StreamFault>>;
+type Waiter = oneshot::Sender<Result<Arc<LocalReplica>, Fault>>;
 
 /// Keeps a node's eventually consistent reads monotonic: after another replica has served a read, the local one must pass the
 /// read barrier again.
@@ -82,7 +82,7 @@ impl ReadBarrier {
 
     /// Waits until the local replica has applied everything that was acknowledged before this call. Returns that
     /// replica, as another may have replaced it meanwhile.
-    pub(crate) async fn pass(&self) -> Result<Arc<LocalReplica>, StreamFault> {
+    pub(crate) async fn pass(&self) -> Result<Arc<LocalReplica>, Fault> {
         let forwarded = self.forwarded.count();
         let is_current = |local: &Arc<LocalReplica>| local.has_switched() && local.replica.reader.is_up_to_date();
         if let Some(local) = self.host.local().filter(is_current) {
@@ -91,7 +91,7 @@ impl ReadBarrier {
         }
         let (waiter, passed) = oneshot::channel();
         let _spans = Spans::current().step("read barrier", self.host.id);
-        self.waiters.try_send(waiter).map_err(|_| StreamFault::Overloaded)?;
+        self.waiters.try_send(waiter).map_err(|_| Fault::Overloaded)?;
         match tokio::time::timeout(READ_TIMEOUT, passed).await {
             Ok(Ok(result)) => result,
             _ => Err(NO_READ_INDEX),
@@ -99,7 +99,7 @@ impl ReadBarrier {
     }
 
     /// Gets a read index from the leader, and waits until `local` has applied it.
-    async fn round(&self, local: &Arc<LocalReplica>) -> Result<(), StreamFault> {
+    async fn round(&self, local: &Arc<LocalReplica>) -> Result<(), Fault> {
         let deadline = Instant::now() + READ_TIMEOUT;
         let forwarded = self.forwarded.count();
         // Removing the replica waits until nothing holds it, so a round ends when that begins.

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 use weir_budget::{Client, Held, Reservation};
 use weir_consensus::peer::MemoryPermit;
-use weir_protocol::{Described, ReadFailure, ReadResult, Run, StreamFault};
+use weir_protocol::{Described, Fault, ReadError, ReadResult, Run};
 use weir_storage::Fetched;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{Blocks, TIERED};
@@ -47,13 +47,13 @@ impl Reader {
         client: &Client,
         result: T,
         max_bytes: u64,
-    ) -> Result<Held<T>, ReadFailure> {
+    ) -> Result<Held<T>, ReadError> {
         let bytes = result.first_run_bytes();
         if bytes <= max_bytes.max(UNRESERVED_BYTES) {
             return Ok(result.into());
         }
         let memory = self.host.context.working_memory.try_reserve(client, bytes);
-        Ok(Held::new(result, memory.map_err(|_| StreamFault::Overloaded)?, bytes))
+        Ok(Held::new(result, memory.map_err(|_| Fault::Overloaded)?, bytes))
     }
 
     /// Runs a read of `max_bytes`. Repeats it with the blocks that it needs from the cold tier, and with memory for a first message
@@ -64,8 +64,8 @@ impl Reader {
         local: &LocalReplica,
         max_bytes: u64,
         permit: &mut MemoryPermit,
-        mut read: impl Fn(&dyn Storage, &Blocks) -> Result<T, ReadFailure> + Send + 'static,
-    ) -> Result<Held<T>, ReadFailure> {
+        mut read: impl Fn(&dyn Storage, &Blocks) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<Held<T>, ReadError> {
         let mut blocks = Blocks::default();
         let mut first_miss = None;
         let mut is_damaged = false;
@@ -79,7 +79,7 @@ impl Reader {
                 .host
                 .with_storage(local, move |storage| (read(storage, &blocks), read, blocks, memory))
                 .await?;
-            if matches!(result, Err(ReadFailure::Fault(StreamFault::TooLarge))) {
+            if matches!(result, Err(ReadError::Fault(Fault::TooLarge))) {
                 drop(memory);
                 blocks = Blocks::default();
                 let mut limits = std::iter::successors(Some(LARGE_MESSAGE_BYTES), |limit| limit.checked_mul(4));

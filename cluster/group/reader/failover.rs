@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, HasFault, StreamFault};
+use weir_protocol::{AsFault, Consistency, Fault};
 
 use super::Reader;
 use crate::group::faults::fault_of;
@@ -11,7 +11,7 @@ use crate::limits::READ_TIMEOUT;
 
 impl Reader {
     /// Returns the local replica's `result`, or that of `remote` if the local replica could not serve the read.
-    pub(crate) async fn with_failover<T, E: HasFault, F: Future<Output = Result<T, E>>>(
+    pub(crate) async fn with_failover<T, E: AsFault, F: Future<Output = Result<T, E>>>(
         &self,
         result: Result<T, E>,
         consistency: Consistency,
@@ -19,7 +19,7 @@ impl Reader {
     ) -> Result<T, E> {
         match fault_of(&result) {
             Some(fault) if FaultReason::NotServing.caused(fault) => {}
-            Some(StreamFault::Damaged { .. }) if !self.host.other_replicas().is_empty() => {}
+            Some(Fault::Damaged { .. }) if !self.host.other_replicas().is_empty() => {}
             _ => return result,
         }
         // The other replica may lack what this one has served already.
@@ -36,7 +36,7 @@ impl Reader {
 
     /// As [`Self::with_failover`], but returns `None` if the local replica catches up while the other node is late. The link
     /// that has delayed its entries may delay that response for much longer. `forwarded_at` is kept between the attempts of a read.
-    pub(super) async fn with_failover_until_caught_up<T, E: HasFault, F: Future<Output = Result<T, E>>>(
+    pub(super) async fn with_failover_until_caught_up<T, E: AsFault, F: Future<Output = Result<T, E>>>(
         &self,
         result: Result<T, E>,
         consistency: Consistency,

@@ -5,7 +5,7 @@ use prost::Message as _;
 use weir_budget::Client;
 use weir_consensus::peer::{MemoryPermit, Method, Status};
 use weir_proto::entry as pb;
-use weir_protocol::{Consistency, ListFilter, ListPage, ListRequest, StreamFault, StreamName};
+use weir_protocol::{Consistency, Fault, ListFilter, ListPage, ListRequest, StreamName};
 use weir_storage::Moment;
 use weir_storage::contract::Storage;
 
@@ -21,7 +21,7 @@ impl Reader {
         client: &Client,
         request: &ListRequest,
         consistency: Consistency,
-    ) -> Result<ListPage, StreamFault> {
+    ) -> Result<ListPage, Fault> {
         let request = list_to_pb(request, consistency);
         let reply: pb::ListReply = self
             .remote
@@ -37,7 +37,7 @@ impl Reader {
         request: ListRequest,
         consistency: Consistency,
         permit: &mut MemoryPermit,
-    ) -> Result<ListPage, StreamFault> {
+    ) -> Result<ListPage, Fault> {
         let result = self.list_local(request.clone(), consistency, permit).await;
         let remote = |consistency| self.list_remote(client, &request, consistency);
         self.with_failover(result, consistency, remote).await
@@ -48,7 +48,7 @@ impl Reader {
         request: ListRequest,
         consistency: Consistency,
         permit: &mut MemoryPermit,
-    ) -> Result<ListPage, StreamFault> {
+    ) -> Result<ListPage, Fault> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         permit
             .acquire(LISTED_BYTES.saturating_mul(request.limit as u64))
@@ -68,7 +68,7 @@ impl Reader {
         request: &ListRequest,
         bytes: usize,
         consistency: Consistency,
-    ) -> Result<ListPage, StreamFault> {
+    ) -> Result<ListPage, Fault> {
         let result = self
             .list_level_local(request.clone(), bytes, consistency, &mut MemoryPermit::default())
             .await;
@@ -93,7 +93,7 @@ impl Reader {
         bytes: usize,
         consistency: Consistency,
         permit: &mut MemoryPermit,
-    ) -> Result<ListPage, StreamFault> {
+    ) -> Result<ListPage, Fault> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         permit
             .acquire(LISTED_BYTES.saturating_mul(request.limit as u64))
@@ -125,7 +125,7 @@ impl Reader {
         source: &StreamName,
         request: &ListRequest,
         consistency: Consistency,
-    ) -> Result<Vec<StreamName>, StreamFault> {
+    ) -> Result<Vec<StreamName>, Fault> {
         let result = self
             .fork_names_local(
                 source.clone(),
@@ -157,7 +157,7 @@ impl Reader {
         request: ListRequest,
         consistency: Consistency,
         permit: &mut MemoryPermit,
-    ) -> Result<Vec<StreamName>, StreamFault> {
+    ) -> Result<Vec<StreamName>, Fault> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         permit
             .acquire(LISTED_BYTES.saturating_mul(request.limit as u64))
@@ -193,7 +193,7 @@ impl Reader {
 }
 
 /// Lists one level of the hierarchy. Seeks past each folder, so that its size does not matter.
-fn scan_level(storage: &dyn Storage, request: ListRequest, bytes: usize, now: Moment) -> Result<ListPage, StreamFault> {
+fn scan_level(storage: &dyn Storage, request: ListRequest, bytes: usize, now: Moment) -> Result<ListPage, Fault> {
     let mut page = ListPage::default();
     let limit = request.limit;
     let mut next = ListRequest { limit: 1, ..request };

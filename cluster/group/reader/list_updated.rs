@@ -6,7 +6,7 @@ use weir_budget::Client;
 use weir_consensus::peer::{MemoryPermit, Method, Status};
 use weir_proto::entry as pb;
 use weir_protocol::list_filter::{by_update, merge_by_update};
-use weir_protocol::{Consistency, ListPage, ListRequest, StreamFault, Timestamp};
+use weir_protocol::{Consistency, Fault, ListPage, ListRequest, Timestamp};
 use weir_storage::Moment;
 use weir_storage::contract::Storage;
 
@@ -25,7 +25,7 @@ fn scan(
     updated_at: Option<Timestamp>,
     budget: u64,
     now: Moment,
-) -> Result<Scanned, StreamFault> {
+) -> Result<Scanned, Fault> {
     let last = updated_at.map(std::cmp::Reverse).zip(request.after.as_deref());
     let mut next = ListRequest {
         after: None,
@@ -60,7 +60,7 @@ impl Reader {
         updated_at: Option<Timestamp>,
         budget: u64,
         consistency: Consistency,
-    ) -> Result<Scanned, StreamFault> {
+    ) -> Result<Scanned, Fault> {
         let permit = &mut MemoryPermit::default();
         let result = self
             .list_updated_local(request.clone(), updated_at, budget, consistency, permit)
@@ -88,7 +88,7 @@ impl Reader {
         budget: u64,
         consistency: Consistency,
         permit: &mut MemoryPermit,
-    ) -> Result<Scanned, StreamFault> {
+    ) -> Result<Scanned, Fault> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         let max_streams = request.limit.saturating_add(LISTED_PER_STEP) as u64;
         permit.acquire(LISTED_BYTES.saturating_mul(max_streams)).await?;

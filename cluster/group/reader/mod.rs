@@ -29,7 +29,7 @@ use weir_consensus::peer::Method;
 use weir_mutant::Mutant;
 use weir_proto::raft;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, StreamFault, StreamName, TailWatch, Timestamp};
+use weir_protocol::{Consistency, Fault, StreamName, TailWatch, Timestamp};
 use weir_storage::StorageError;
 use weir_storage::contract::{Export, Replication, Storage};
 
@@ -86,7 +86,7 @@ impl Reader {
     }
 
     /// Exports the local store, including every write acknowledged before this call. `None` if the backend cannot export.
-    pub(crate) async fn export(&self) -> Result<Option<Box<dyn Export>>, StreamFault> {
+    pub(crate) async fn export(&self) -> Result<Option<Box<dyn Export>>, Fault> {
         let local = self.barrier.pass().await?;
         let exported = self
             .host
@@ -98,7 +98,7 @@ impl Reader {
     ///
     /// After a restart, the replica is at its last checkpoint, behind what it served before. So even eventually
     /// consistent reads wait once until it has caught up, and never go back in time.
-    async fn readable(&self, consistency: Consistency) -> Result<Option<Arc<LocalReplica>>, StreamFault> {
+    async fn readable(&self, consistency: Consistency) -> Result<Option<Arc<LocalReplica>>, Fault> {
         let Some(local) = self.host.serving() else {
             return Ok(None);
         };
@@ -119,13 +119,13 @@ impl Reader {
     pub(crate) async fn read_after_barrier<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, StreamFault> {
+    ) -> Result<T, Fault> {
         let local = self.readable(Consistency::Linearizable).await?.ok_or(NOT_SERVING)?;
         Ok(self.host.with_storage(&local, read).await??)
     }
 
     /// The steady clock, for a deadline that this group will check. Asks the leader, unless the local replica has its time.
-    pub(crate) async fn ask_steady(&self, client: &Client) -> Result<Timestamp, StreamFault> {
+    pub(crate) async fn ask_steady(&self, client: &Client) -> Result<Timestamp, Fault> {
         let time = &self.host.context.time;
         if let Some(local) = self
             .host

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use weir_budget::Client;
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::{Consistency, StreamFault};
+use weir_protocol::{Consistency, Fault};
 use weir_storage::contract::Storage;
 use weir_storage::features::split::Ownership;
 use weir_storage::{Moment, StorageError};
@@ -19,7 +19,7 @@ impl Reader {
         &self,
         scope: Scope,
         read: impl FnOnce(&dyn Storage, Moment) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, StreamFault> {
+    ) -> Result<T, Fault> {
         let local = self.readable(Consistency::Linearizable).await?.ok_or(NOT_SERVING)?;
         let now = local.now(&self.host.context.time);
         let guarded = move |storage: &dyn Storage| scope.guard(storage, || Ok(read(storage, now)?));
@@ -39,7 +39,7 @@ impl Reader {
         client: &Client,
         table_version: u64,
         consistency: Consistency,
-    ) -> Result<(), StreamFault> {
+    ) -> Result<(), Fault> {
         let result = self.ownership(consistency).await;
         let remote = |_| self.remote.ask(client, Method::Ownership, &(), READ_TIMEOUT);
         self.with_failover(result, consistency, remote)
@@ -48,7 +48,7 @@ impl Reader {
     }
 
     /// The slots of the local replica.
-    pub(crate) async fn ownership(&self, consistency: Consistency) -> Result<Ownership, StreamFault> {
+    pub(crate) async fn ownership(&self, consistency: Consistency) -> Result<Ownership, Fault> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         Ok(Ownership::clone(&local.machine.store().ownership()))
     }

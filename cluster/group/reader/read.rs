@@ -5,7 +5,7 @@ use weir_consensus::limits::RESPONSE_OVERHEAD_BYTES;
 use weir_consensus::peer::{MemoryPermit, Method};
 use weir_proto::entry as pb;
 use weir_protocol::api::HeldRead;
-use weir_protocol::{Consistency, Described, HeadFailure, Read, ReadFailure, ReadResult, StreamMetadata, StreamName};
+use weir_protocol::{Consistency, Described, HeadError, Read, ReadError, ReadResult, StreamMetadata, StreamName};
 use weir_storage::Inherited;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::Blocks;
@@ -17,7 +17,7 @@ use crate::group::faults::{NOT_SERVING, ONE_GROUP, UNREACHABLE};
 use crate::limits::READ_TIMEOUT;
 
 impl Reader {
-    async fn read_remote(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
+    async fn read_remote(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
         let request = read_to_pb(name, &read);
         let reply: pb::ReadReply = self
             .remote
@@ -32,7 +32,7 @@ impl Reader {
         client: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadFailure> {
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         let request = pb::HeadRequest {
             name: name.to_string(),
             eventual: consistency == Consistency::Eventual,
@@ -52,7 +52,7 @@ impl Reader {
         name: &StreamName,
         read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<HeldRead, ReadFailure> {
+    ) -> Result<HeldRead, ReadError> {
         let remote = |consistency| self.read_remote(client, name, Read { consistency, ..read });
         let mut forwarded_at = None;
         loop {
@@ -70,7 +70,7 @@ impl Reader {
         name: &StreamName,
         read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<HeldRead, ReadFailure> {
+    ) -> Result<HeldRead, ReadError> {
         let local = self.readable(read.consistency).await?.ok_or(NOT_SERVING)?;
         permit.acquire(read.max_bytes).await?;
         let at = local.read_time(&self.host.context.time);
@@ -100,7 +100,7 @@ impl Reader {
         client: &Client,
         name: &StreamName,
         read: Read,
-    ) -> Result<Described<Inherited>, ReadFailure> {
+    ) -> Result<Described<Inherited>, ReadError> {
         let local = self.host.local().ok_or(NOT_SERVING)?;
         let at = local.read_time(&self.host.context.time);
         let owned_name = name.clone();
@@ -117,7 +117,7 @@ impl Reader {
         client: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadFailure> {
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         let remote = |consistency| self.head_remote(client, name, consistency);
         let mut forwarded_at = None;
         loop {
@@ -133,7 +133,7 @@ impl Reader {
         &self,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadFailure> {
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         let now = local.now(&self.host.context.time);
         if let Some(result) = local.machine.with_replica_store(|store| store.try_head(name, now)) {

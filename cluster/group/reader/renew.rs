@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use weir_budget::Client;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, Read, StreamFault, StreamName, Timestamp};
+use weir_protocol::{Consistency, Fault, Read, StreamName, Timestamp};
 use weir_storage::command::Touch;
 
 use super::Reader;
@@ -23,7 +23,7 @@ impl Reader {
         }
     }
 
-    async fn touch(&self, client: &Client, renewal: Renewal, name: &StreamName) -> Result<(), StreamFault> {
+    async fn touch(&self, client: &Client, renewal: Renewal, name: &StreamName) -> Result<(), Fault> {
         self.writer
             .propose_at(client, &Touch::new(name.clone()).into(), Some(renewal.at))
             .await?;
@@ -48,7 +48,7 @@ pub(super) async fn renew(
     read: Read,
     at: ReadTime,
     deadline: Option<Timestamp>,
-) -> Result<(), StreamFault> {
+) -> Result<(), Fault> {
     if !read.renews {
         return Ok(());
     }

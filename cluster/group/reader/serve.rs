@@ -8,7 +8,7 @@ use prost::Message as _;
 use weir_consensus::peer::Status;
 use weir_proto::entry as pb;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{HeadFailure, StreamName, TailEvent, TailWatch as _};
+use weir_protocol::{HeadError, StreamName, TailEvent, TailWatch as _};
 
 use super::Reader;
 use crate::codec::{Malformed, consistency, head_response_to_pb};
@@ -35,10 +35,10 @@ impl Reader {
                 reply.next_offset = metadata.next_offset.position();
                 reply.closed = metadata.closed;
             }
-            Err(HeadFailure::NotFound | HeadFailure::Gone) => reply.gone = true,
+            Err(HeadError::NotFound | HeadError::Gone) => reply.gone = true,
             // After a split, the subscriber reads the stream again, and finds its new group.
             Err(error) if FaultReason::WrongGroup.caused(&error) => reply.gone = true,
-            Err(HeadFailure::Fault(_)) => return Ok((Status::Unavailable, Bytes::new())),
+            Err(HeadError::Fault(_)) => return Ok((Status::Unavailable, Bytes::new())),
         }
         reply.changed = reply.next_offset > request.after || reply.closed != request.was_closed;
         if !reply.changed && !reply.gone {

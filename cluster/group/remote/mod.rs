@@ -17,7 +17,7 @@ use weir_budget::{Client, Kind, Pool};
 use weir_consensus::limits::MAX_GROUP_REMOTE_READS;
 use weir_consensus::peer::{Address, CallError, Method, Status, TrafficClass};
 use weir_proto::entry as pb;
-use weir_protocol::{Consistency, StreamFault, Timestamp};
+use weir_protocol::{Consistency, Fault, Timestamp};
 use weir_storage::Moment;
 
 use crate::codec::fault_from_pb;
@@ -56,7 +56,7 @@ impl Remote {
         method: Method,
         request: &impl Message,
         timeout: Duration,
-    ) -> Result<R, StreamFault> {
+    ) -> Result<R, Fault> {
         self.ask_with(client, Consistency::Linearizable, method, request, timeout)
             .await
     }
@@ -69,15 +69,12 @@ impl Remote {
         method: Method,
         request: &impl Message,
         timeout: Duration,
-    ) -> Result<R, StreamFault> {
+    ) -> Result<R, Fault> {
         // A watch waits for a change that may never come. Its traffic class has room for many of them.
         let (class, _permit) = match method {
             Method::Wait => (TrafficClass::Watch, None),
             _ => {
-                let permit = self
-                    .places
-                    .try_reserve(client, 1)
-                    .map_err(|_| StreamFault::Overloaded)?;
+                let permit = self.places.try_reserve(client, 1).map_err(|_| Fault::Overloaded)?;
                 (TrafficClass::Read, Some(permit))
             }
         };
@@ -151,7 +148,7 @@ impl Remote {
     }
 
     /// The outage of this node, if it concerns requests with this consistency.
-    fn outage_for(&self, consistency: Consistency) -> Option<StreamFault> {
+    fn outage_for(&self, consistency: Consistency) -> Option<Fault> {
         if consistency == Consistency::Linearizable {
             self.leader.node_outage()
         } else {

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use weir_budget::Client;
 use weir_consensus::peer::Method;
 use weir_proto::entry as pb;
-use weir_protocol::{Offset, StreamFault, StreamName, TailEvent, TailWatch};
+use weir_protocol::{Fault, Offset, StreamName, TailEvent, TailWatch};
 
 use super::Remote;
 use crate::group::leader::contact::{Contact, ContactWatch};
@@ -25,7 +25,7 @@ pub(crate) struct RemoteWatch {
     gone: bool,
     contact: ContactWatch,
     /// Outlives a cancelled wait, as for a heartbeat. The other node would keep each abandoned call until its timeout.
-    call: Option<BoxFuture<'static, Result<pb::WaitReply, StreamFault>>>,
+    call: Option<BoxFuture<'static, Result<pb::WaitReply, Fault>>>,
 }
 
 impl RemoteWatch {

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use prost::Message as _;
 use weir_proto::{entry, raft as pb};
-use weir_protocol::{AppendFailure, ContentType, CreateFailure, Feature, StreamFault};
+use weir_protocol::{AppendError, ContentType, CreateError, Fault, Feature};
 use weir_storage::RulesVersion;
 use weir_storage::command::Reply;
 use weir_subscription::Response;
@@ -233,10 +233,10 @@ fn has_user_text(reply: &Reply) -> bool {
     let is_custom = |content_type: &ContentType| {
         !["application/json", "application/octet-stream", "text/plain"].contains(&content_type.as_str())
     };
-    let is_quota = |fault: &StreamFault| matches!(fault, StreamFault::QuotaExceeded { .. });
-    let is_in_error = |error: &CreateFailure| {
-        matches!(error, CreateFailure::SourceTypeMismatch(content_type) if is_custom(content_type))
-            || matches!(error, CreateFailure::Fault(fault) if is_quota(fault))
+    let is_quota = |fault: &Fault| matches!(fault, Fault::QuotaExceeded { .. });
+    let is_in_error = |error: &CreateError| {
+        matches!(error, CreateError::SourceTypeMismatch(content_type) if is_custom(content_type))
+            || matches!(error, CreateError::Fault(fault) if is_quota(fault))
     };
     match reply {
         Reply::Create(write) => match &write.result {
@@ -244,8 +244,8 @@ fn has_user_text(reply: &Reply) -> bool {
             Err(error) => is_in_error(error),
         },
         Reply::Append(write) => match &write.result {
-            Err(AppendFailure::ContentTypeMismatch(content_type)) => is_custom(content_type),
-            Err(AppendFailure::Fault(fault)) => is_quota(fault),
+            Err(AppendError::ContentTypeMismatch(content_type)) => is_custom(content_type),
+            Err(AppendError::Fault(fault)) => is_quota(fault),
             Ok(_) | Err(_) => false,
         },
         Reply::Import(write) => write.result.as_ref().is_err_and(is_in_error),
@@ -318,7 +318,7 @@ mod tests {
     #[test]
     fn user_text_is_stored_as_lost_from_version_7() {
         let mismatch = |text| {
-            let error = AppendFailure::ContentTypeMismatch(ContentType::parse(text).unwrap());
+            let error = AppendError::ContentTypeMismatch(ContentType::parse(text).unwrap());
             Reply::Append(Target::Unchecked.reply(Err(error)))
         };
         let mut dedup_table = replay(&[(1000, 1, 1, 1)], 1);

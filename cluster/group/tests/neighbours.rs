@@ -13,7 +13,7 @@ use weir_consensus::peer::{Addresses, MemoryPermit, Method, Status};
 use weir_journal::{Journal, RealDisk};
 use weir_protocol::api::HeldRead;
 use weir_protocol::{
-    Consistency, ContentType, Create, Lifetime, Payload, Read, ReadFailure, ReadFrom, StreamFault, StreamName,
+    Consistency, ContentType, Create, Fault, Lifetime, Payload, Read, ReadError, ReadFrom, StreamName,
 };
 use weir_storage::command::{self, Batch, Touch};
 use weir_storage::contract::Storage;
@@ -45,7 +45,7 @@ fn store_large_message(store: &dyn Storage) {
     store.apply(batch).unwrap();
 }
 
-async fn read(client: &Client, group: &Group) -> Result<HeldRead, ReadFailure> {
+async fn read(client: &Client, group: &Group) -> Result<HeldRead, ReadError> {
     let read = Read {
         from: ReadFrom::Start,
         max_bytes: 1000,
@@ -71,7 +71,7 @@ async fn full_queue_refuses_only_its_client() {
         assert!(waiting.as_mut().now_or_never().is_none());
         queued.push(waiting);
     }
-    assert_eq!(write("noisy").now_or_never(), Some(Err(StreamFault::Overloaded)));
+    assert_eq!(write("noisy").now_or_never(), Some(Err(Fault::Overloaded)));
     for _ in 0..100 {
         assert!(write("quiet").now_or_never().is_none());
     }
@@ -147,7 +147,7 @@ async fn large_message_from_another_node_counts_as_working_memory() {
     let mut others = Reservation::new(&noisy, budget);
     others.force(budget.limit() - LARGE);
     let first = read_remote(&noisy).await.unwrap();
-    assert_eq!(read_remote(&noisy).await.err(), Some(StreamFault::Overloaded.into()));
+    assert_eq!(read_remote(&noisy).await.err(), Some(Fault::Overloaded.into()));
     read_remote(&Client::named("quiet")).await.unwrap();
     drop(first);
     assert_eq!(budget.free(), LARGE);

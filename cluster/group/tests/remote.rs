@@ -17,7 +17,7 @@ use weir_consensus::raft::Rounds;
 use weir_consensus::version::{Compatibility, Versions};
 use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk};
 use weir_proto::peer::Frame;
-use weir_protocol::{Consistency, HeadFailure, StreamFault, StreamName};
+use weir_protocol::{Consistency, Fault, HeadError, StreamName};
 use weir_storage::MemoryStorage;
 use weir_storage::command::Touch;
 
@@ -177,7 +177,7 @@ async fn write_to_slow_leader_is_sent_once() {
     reply.send(Status::StorageFull, Bytes::new()).await;
     let response = timeout(PATIENCE, writing).await.unwrap().unwrap();
     // The nodes of this test have no disk.
-    assert_eq!(response, Err(StreamFault::MemoryFull));
+    assert_eq!(response, Err(Fault::MemoryFull));
 }
 
 /// The leader may be overloaded, and still leads.
@@ -223,7 +223,7 @@ async fn remote_reads_are_limited_per_group() {
     }
     world.until_asked(Method::Head, MAX_GROUP_REMOTE_READS).await;
     let refused = timeout(PATIENCE, head(0)).await.unwrap().unwrap();
-    assert_eq!(refused, Err(HeadFailure::Fault(StreamFault::Overloaded)));
+    assert_eq!(refused, Err(HeadError::Fault(Fault::Overloaded)));
     // Neither the other group nor a watch is refused.
     waiting.push(head(1));
     world.until_asked(Method::Head, MAX_GROUP_REMOTE_READS + 1).await;
@@ -331,7 +331,7 @@ async fn late_forwarded_read_returns_to_local_replica() {
         group.reader.head(Client::node(), &name, Consistency::Linearizable),
         catch_up
     );
-    assert_eq!(head, Err(HeadFailure::NotFound));
+    assert_eq!(head, Err(HeadError::NotFound));
     group.host.set_local(None);
     local.replica.close().await.unwrap();
 }

@@ -19,7 +19,7 @@ use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_consensus::peer::{Address, CallError, Method, Status, TrafficClass};
 use weir_consensus::raft::{ApplyResult, LeaderHint, WriteError};
 use weir_proto::entry as pb;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_storage::features::split;
 
 use super::Writer;
@@ -144,7 +144,7 @@ impl Writer {
                 Err(failure) => failure,
             };
             match failure {
-                AttemptError::StorageFull if !is_unknown => break Err(StreamFault::StorageFull),
+                AttemptError::StorageFull if !is_unknown => break Err(Fault::StorageFull),
                 AttemptError::NotLeader(hint) => self.leader.note(hint),
                 AttemptError::Unknown
                     if weir_mutant::is(weir_mutant::Mutant::RerouteUnknown)
@@ -161,11 +161,7 @@ impl Writer {
             // A batch that nobody waits for would only hold up the others.
             let is_abandoned = batch.responses.iter().all(|response| response.is_closed());
             if is_abandoned || self.should_give_up(batch.deadline) {
-                break Err(if is_unknown {
-                    StreamFault::OutcomeUnknown
-                } else {
-                    NO_LEADER
-                });
+                break Err(if is_unknown { Fault::OutcomeUnknown } else { NO_LEADER });
             }
             // Boxed, so that retries do not enlarge the future of every write.
             attempt = Box::pin(async {
@@ -176,14 +172,14 @@ impl Writer {
         };
         request_ids.lock().end(&batch.message.proposals);
         if batch_needs_room(&batch.message) {
-            let is_refused = matches!(result, Err(StreamFault::StorageFull));
+            let is_refused = matches!(result, Err(Fault::StorageFull));
             self.was_refused_for_space.store(is_refused, Ordering::Relaxed);
         }
         match result {
             Ok(replies) => {
                 for (response, reply) in batch.responses.into_iter().zip(replies) {
                     // Callers that are gone need no response.
-                    let _ = response.send(reply.ok_or(StreamFault::OutcomeUnknown));
+                    let _ = response.send(reply.ok_or(Fault::OutcomeUnknown));
                 }
             }
             Err(fault) => {

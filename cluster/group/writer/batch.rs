@@ -15,7 +15,7 @@ use weir_budget::{Governor, Reservation};
 use weir_consensus::peer::is_large;
 use weir_proto::entry as pb;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Payload, StreamFault};
+use weir_protocol::{Fault, Payload};
 use weir_storage::command::{Command, Reply};
 
 use crate::group::room::{batch_needs_room, needs_room};
@@ -25,7 +25,7 @@ use crate::limits::{
 };
 
 /// The response to a write that was not applied.
-pub(crate) const NO_LEADER: StreamFault = FaultReason::NoLeader.fault();
+pub(crate) const NO_LEADER: Fault = FaultReason::NoLeader.fault();
 
 /// A write in flight.
 pub(crate) struct Proposal {
@@ -33,7 +33,7 @@ pub(crate) struct Proposal {
     pub(crate) message: pb::Proposal,
     /// See [`encoded_bytes`].
     pub(crate) bytes: u64,
-    pub(crate) response: oneshot::Sender<Result<Reply, StreamFault>>,
+    pub(crate) response: oneshot::Sender<Result<Reply, Fault>>,
     pub(crate) deadline: Instant,
     pub(crate) spans: Spans,
     /// Its place in the queue.
@@ -95,7 +95,7 @@ impl RequestIds {
 /// Proposals that go into one log entry.
 pub(crate) struct Batch {
     pub(crate) message: pb::Batch,
-    pub(crate) responses: Vec<oneshot::Sender<Result<Reply, StreamFault>>>,
+    pub(crate) responses: Vec<oneshot::Sender<Result<Reply, Fault>>>,
     /// Size of all payloads.
     pub(crate) bytes: u64,
     /// Whether it is a single [large](is_large) write.
@@ -208,8 +208,8 @@ pub(crate) fn gather(
 }
 
 /// The error for each write of a batch that has failed. A full disk takes those that add no data once they come without the others.
-pub(crate) fn faults_of(batch: &pb::Batch, fault: StreamFault) -> impl Iterator<Item = StreamFault> {
-    let lacks_room = fault == StreamFault::StorageFull && batch_needs_room(batch);
+pub(crate) fn faults_of(batch: &pb::Batch, fault: Fault) -> impl Iterator<Item = Fault> {
+    let lacks_room = fault == Fault::StorageFull && batch_needs_room(batch);
     batch.proposals.iter().map(move |proposal| {
         if lacks_room && !needs_room(proposal) {
             FaultReason::BatchLacksRoom.fault()
@@ -316,12 +316,9 @@ mod tests {
             proposals: proposals.into(),
             ..pb::Batch::default()
         };
-        let faults = Vec::from_iter(faults_of(&batch, StreamFault::StorageFull));
-        assert!(matches!(
-            faults[..],
-            [StreamFault::StorageFull, StreamFault::Unavailable(_)]
-        ));
+        let faults = Vec::from_iter(faults_of(&batch, Fault::StorageFull));
+        assert!(matches!(faults[..], [Fault::StorageFull, Fault::Unavailable(_)]));
         batch.proposals.remove(0);
-        assert!(faults_of(&batch, StreamFault::StorageFull).eq([StreamFault::StorageFull]));
+        assert!(faults_of(&batch, Fault::StorageFull).eq([Fault::StorageFull]));
     }
 }

@@ -14,7 +14,7 @@ use weir_budget::{Client, Reservation};
 use weir_consensus::limits::COPIES_OF_WRITE;
 use weir_consensus::peer::is_large;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{StreamFault, Timestamp};
+use weir_protocol::{Fault, Timestamp};
 use weir_storage::command::{Command, Operation, Refusal, Reply};
 use weir_storage::features::split;
 
@@ -26,7 +26,7 @@ use crate::group::trace::Spans;
 use crate::limits::{BATCH_OVERHEAD_BYTES, MAX_BATCH_BYTES, WRITE_TIMEOUT};
 
 /// This node knows the new cluster version, and the group's leader does not yet.
-const SWITCHING: StreamFault = FaultReason::Switching.fault();
+const SWITCHING: Fault = FaultReason::Switching.fault();
 
 impl Writer {
     /// Proposes an operation. Returns after a majority has it on disk and the leader has applied it.
@@ -40,20 +40,20 @@ impl Writer {
         client: &Client,
         command: &Command,
         at: Option<Timestamp>,
-    ) -> Result<Reply, StreamFault> {
+    ) -> Result<Reply, Fault> {
         self.host.rehearse(command).await?;
         let bytes = encoded_bytes(command);
         // A write is copied on its way, also on other nodes. It waits here, where it holds up no small one.
         let (_reservation, window_share) = if is_large(bytes as usize) {
             let reserved = Box::pin(timeout(WRITE_TIMEOUT, self.reserve_for_write(client, bytes)));
-            let (reservation, window_share) = reserved.await.map_err(|_| StreamFault::Overloaded)?;
+            let (reservation, window_share) = reserved.await.map_err(|_| Fault::Overloaded)?;
             (Some(reservation), window_share)
         } else {
             (None, None)
         };
         let receiver = self.enqueue(client, command, bytes, at, window_share)?;
         // Without a response, the task ended while it had this write.
-        let mut response = receiver.await.map_err(|_| StreamFault::OutcomeUnknown)?;
+        let mut response = receiver.await.map_err(|_| Fault::OutcomeUnknown)?;
         match &mut response {
             Ok(Reply::Refused(Refusal::WrongGroup)) => return Err(split::WRONG_GROUP),
             Ok(Reply::Refused(Refusal::Unsupported)) => return Err(SWITCHING),
@@ -89,22 +89,19 @@ impl Writer {
         bytes: u64,
         at: Option<Timestamp>,
         window_share: Option<OwnedSemaphorePermit>,
-    ) -> Result<oneshot::Receiver<Result<Reply, StreamFault>>, StreamFault> {
-        const CLOSED: StreamFault = FaultReason::ShuttingDown.fault();
+    ) -> Result<oneshot::Receiver<Result<Reply, Fault>>, Fault> {
+        const CLOSED: Fault = FaultReason::ShuttingDown.fault();
         // A batch may take one more command after it reaches its limit, and must still fit one submission to the
         // journal.
         let rest_of_batch = self.fit_to_journal(MAX_BATCH_BYTES) + self.fit_to_journal(BATCH_OVERHEAD_BYTES);
         if bytes + rest_of_batch > self.host.context.journal.max_append_bytes() {
-            return Err(StreamFault::TooLarge);
+            return Err(Fault::TooLarge);
         }
         let queue = self.queue.lock().clone().ok_or(CLOSED)?;
         if let Some(fault) = self.leader.outage(Duration::ZERO) {
             return Err(fault);
         }
-        let place = self
-            .places
-            .try_reserve(client, 1)
-            .map_err(|_| StreamFault::Overloaded)?;
+        let place = self.places.try_reserve(client, 1).map_err(|_| Fault::Overloaded)?;
         let (response, receiver) = oneshot::channel();
         let mut proposal = Box::new(Proposal {
             message: proposal_to_pb(command),
@@ -117,7 +114,7 @@ impl Writer {
         });
         proposal.message.at = at.map(Timestamp::as_millis);
         queue.try_send(proposal).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => StreamFault::Overloaded,
+            mpsc::error::TrySendError::Full(_) => Fault::Overloaded,
             mpsc::error::TrySendError::Closed(_) => CLOSED,
         })?;
         Ok(receiver)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::Extensions;
 use weir_auth::{Login, Right};
 use weir_budget::{Client, Governor, Kind, Pool, Reservation};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 
 use super::overload::{Admitted, Overload, WATCHED_FROM};
 use super::refusals::Refusals;
@@ -99,11 +99,7 @@ impl Gate {
     }
 
     /// Refuses an append if the node is overloaded. `None` while there are too few writes for that.
-    pub(crate) fn admit_append(
-        &self,
-        client: &Client,
-        request: &Extensions,
-    ) -> Result<Option<Admitted<'_>>, StreamFault> {
+    pub(crate) fn admit_append(&self, client: &Client, request: &Extensions) -> Result<Option<Admitted<'_>>, Fault> {
         if self.writes.used() < WATCHED_FROM {
             return Ok(None);
         }

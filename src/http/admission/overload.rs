@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use weir_budget::{Client, Kind, Pool, Reservation};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 
 /// An append is slow beyond this. It is also the length of a window.
 const SLOW: Duration = Duration::from_secs(1);
@@ -60,15 +60,12 @@ impl Overload {
 
     /// Admits an append whose body has arrived. Under overload, one whose client `has_left` is refused: it has waited in the kernel
     /// for too long, and serving it would make the next ones wait as long.
-    pub(super) fn admit(&self, client: &Client, has_left: impl FnOnce() -> bool) -> Result<Admitted<'_>, StreamFault> {
-        let place = self
-            .appends
-            .try_reserve(client, 1)
-            .map_err(|_| StreamFault::Overloaded)?;
+    pub(super) fn admit(&self, client: &Client, has_left: impl FnOnce() -> bool) -> Result<Admitted<'_>, Fault> {
+        let place = self.appends.try_reserve(client, 1).map_err(|_| Fault::Overloaded)?;
         let began = Instant::now();
         let is_limited = self.meter.lock().limit(began) < MAX_LIMIT;
         if is_limited && has_left() {
-            return Err(StreamFault::Overloaded);
+            return Err(Fault::Overloaded);
         }
         Ok(Admitted {
             meter: &self.meter,

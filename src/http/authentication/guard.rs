@@ -12,9 +12,9 @@ use weir_protocol::import::{Imported, Part};
 use weir_protocol::list_filter::{by_update, merge_by_update};
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, AppendFailure, Consistency, Create, CreateFailure, Created, DeleteFailure, Described, HeadFailure,
-    Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadFailure, ReadFrom, StreamFault,
-    StreamMetadata, StreamName, TailEvent, TailWatch, Timestamp, TrimFailure, WriteOptions, WriteResult,
+    Append, AppendError, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
+    Incarnation, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, StreamMetadata,
+    StreamName, TailEvent, TailWatch, Timestamp, TrimError, WriteOptions, WriteResult,
 };
 
 use super::session::Session;
@@ -30,7 +30,7 @@ pub(crate) struct Guard {
 }
 
 /// Whether a session may create this stream. A fork contains its source's messages, so it needs permission to read them.
-pub(crate) fn check_create(session: &Session, name: &StreamName, create: &Create) -> Result<(), StreamFault> {
+pub(crate) fn check_create(session: &Session, name: &StreamName, create: &Create) -> Result<(), Fault> {
     session.require(Right::Create, name.as_str())?;
     match &create.fork {
         Some(fork) => session.require(Right::Read, fork.source.as_str()),
@@ -39,18 +39,18 @@ pub(crate) fn check_create(session: &Session, name: &StreamName, create: &Create
 }
 
 /// Whether a session may append to this stream.
-pub(crate) fn check_append(session: &Session, name: &StreamName) -> Result<(), StreamFault> {
+pub(crate) fn check_append(session: &Session, name: &StreamName) -> Result<(), Fault> {
     session.require(Right::Append, name.as_str())
 }
 
 /// Whether a session may import into this stream.
-pub(crate) fn check_import(session: &Session, name: &StreamName) -> Result<(), StreamFault> {
+pub(crate) fn check_import(session: &Session, name: &StreamName) -> Result<(), Fault> {
     session.require(Right::Create, name.as_str())?;
     session.require(Right::Append, name.as_str())
 }
 
 /// Whether a session may delete or trim this stream.
-pub(crate) fn check_delete(session: &Session, name: &StreamName) -> Result<(), StreamFault> {
+pub(crate) fn check_delete(session: &Session, name: &StreamName) -> Result<(), Fault> {
     session.require(Right::Delete, name.as_str())
 }
 
@@ -62,9 +62,9 @@ impl StreamApi for Guard {
         name: &StreamName,
         create: Create,
         options: WriteOptions,
-    ) -> WriteResult<Created, CreateFailure> {
-        check_create(&self.session, name, &create).map_err(CreateFailure::from)?;
-        self.session.spend(Use::Create).map_err(CreateFailure::from)?;
+    ) -> WriteResult<Created, CreateError> {
+        check_create(&self.session, name, &create).map_err(CreateError::from)?;
+        self.session.spend(Use::Create).map_err(CreateError::from)?;
         self.streams.create(client, name, create, options).await
     }
 
@@ -77,7 +77,7 @@ impl StreamApi for Guard {
     ) -> Appending<'a> {
         match check_append(&self.session, name) {
             Ok(()) => self.streams.append(client, name, append, options),
-            Err(fault) => Box::pin(std::future::ready(Err(AppendFailure::from(fault).into()))),
+            Err(fault) => Box::pin(std::future::ready(Err(AppendError::from(fault).into()))),
         }
     }
 
@@ -86,8 +86,8 @@ impl StreamApi for Guard {
         client: &Client,
         name: &StreamName,
         precondition: Precondition,
-    ) -> WriteResult<(), DeleteFailure> {
-        check_delete(&self.session, name).map_err(DeleteFailure::from)?;
+    ) -> WriteResult<(), DeleteError> {
+        check_delete(&self.session, name).map_err(DeleteError::from)?;
         self.streams.delete(client, name, precondition).await
     }
 
@@ -97,20 +97,20 @@ impl StreamApi for Guard {
         name: &StreamName,
         before: ReadFrom,
         precondition: Precondition,
-    ) -> WriteResult<Offset, TrimFailure> {
-        check_delete(&self.session, name).map_err(TrimFailure::from)?;
+    ) -> WriteResult<Offset, TrimError> {
+        check_delete(&self.session, name).map_err(TrimError::from)?;
         self.streams.trim(client, name, before, precondition).await
     }
 
-    async fn import(&self, client: &Client, name: &StreamName, part: Part) -> WriteResult<Imported, CreateFailure> {
-        check_import(&self.session, name).map_err(CreateFailure::from)?;
+    async fn import(&self, client: &Client, name: &StreamName, part: Part) -> WriteResult<Imported, CreateError> {
+        check_import(&self.session, name).map_err(CreateError::from)?;
         if part.offset == part.start {
-            self.session.spend(Use::Create).map_err(CreateFailure::from)?;
+            self.session.spend(Use::Create).map_err(CreateError::from)?;
         }
         self.streams.import(client, name, part).await
     }
 
-    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateFailure> {
+    async fn cancel_import(&self, client: &Client, name: &StreamName, id: &str) -> Result<(), CreateError> {
         check_import(&self.session, name)?;
         self.streams.cancel_import(client, name, id).await
     }
@@ -120,12 +120,12 @@ impl StreamApi for Guard {
         client: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadFailure> {
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         self.session.require_any(&METADATA, name.as_str())?;
         self.streams.head(client, name, consistency).await
     }
 
-    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
+    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
         self.session.require(Right::Read, name.as_str())?;
         // Handlers count what they send: one response may take several reads.
         self.streams.read(client, name, read).await
@@ -142,7 +142,7 @@ impl StreamApi for Guard {
         self.streams.local_boundary(client, name, incarnation, range).await
     }
 
-    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, StreamFault> {
+    async fn usage(&self, client: &Client, path: &str) -> Result<Held<PrefixUsage>, Fault> {
         self.session.require_below(Right::Read, path)?;
         self.streams.usage(client, path).await
     }
@@ -151,7 +151,7 @@ impl StreamApi for Guard {
         self.streams.is_cut_off(name)
     }
 
-    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadFailure> {
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
         self.session.require(Right::Read, name.as_str())?;
         let session = Arc::clone(&self.session);
         let live_read = session.begin_live_read()?;
@@ -170,7 +170,7 @@ impl StreamApi for Guard {
         mut request: ListRequest,
         filter: &ListFilter,
         consistency: Consistency,
-    ) -> Result<Held<ListPage>, StreamFault> {
+    ) -> Result<Held<ListPage>, Fault> {
         if let ListFilter::ForksOf(source) = filter {
             self.session.require(Right::Read, source.as_str())?;
         }
@@ -229,7 +229,7 @@ impl Guard {
         range: &Range,
         updated_at: Option<Timestamp>,
         consistency: Consistency,
-    ) -> Result<(), StreamFault> {
+    ) -> Result<(), Fault> {
         let from_start = ListRequest {
             after: None,
             ..request.clone()

@@ -6,7 +6,7 @@ use http::Method;
 use http::request::Parts;
 use tokio::sync::watch;
 use weir_auth::{Credentials, Limiter, Login, Policy, link, token};
-use weir_protocol::{Clock, StreamFault};
+use weir_protocol::{Clock, Fault};
 
 use crate::request::{self, Query};
 use crate::response::bearer::{Challenge, bearer_token};
@@ -83,7 +83,7 @@ pub(crate) fn authenticate(policies: &Policies, clock: &dyn Clock, request: &Par
     let login = policies.borrow().authenticate(credentials, seconds(clock));
     let login = login.map_err(|error| Problem::challenge(Challenge::InvalidToken, &error))?;
     if !login.is_known() && login.grants.is_empty() {
-        return Err(StreamFault::LoginNeeded.into());
+        return Err(Fault::LoginNeeded.into());
     }
     Ok(login)
 }

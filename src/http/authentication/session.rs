@@ -10,8 +10,8 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use weir_auth::{LimitReached, Limiter, LiveRead, Login, Range, Right, Use};
 use weir_budget::Client;
-use weir_protocol::failure::ClientLimit;
-use weir_protocol::{Clock, StreamFault};
+use weir_protocol::error::ClientLimit;
+use weir_protocol::{Clock, Fault};
 
 use super::login::{Caller, Logins, Policies, seconds};
 use crate::response::errors::limit_reached;
@@ -38,7 +38,7 @@ impl Session {
         clock: &Arc<dyn Clock>,
         caller: Caller,
         account: &Client,
-    ) -> Result<Self, StreamFault> {
+    ) -> Result<Self, Fault> {
         let client = limited_as(&caller, account);
         let delay = match (&caller, &logins.limiter) {
             (Caller::Producer(_), Some(limiter)) => {
@@ -82,24 +82,24 @@ impl Session {
     }
 
     /// Checks whether the login holds and has `right` on the stream `name`.
-    pub(crate) fn require(&self, right: Right, name: &str) -> Result<(), StreamFault> {
+    pub(crate) fn require(&self, right: Right, name: &str) -> Result<(), Fault> {
         self.require_any(&[right], name)
     }
 
     /// Checks whether the login holds and has at least one of `rights` on the stream `name`.
-    pub(crate) fn require_any(&self, rights: &[Right], name: &str) -> Result<(), StreamFault> {
+    pub(crate) fn require_any(&self, rights: &[Right], name: &str) -> Result<(), Fault> {
         self.check()?;
         if rights.iter().any(|right| self.login.grants.allow(*right, name)) {
             return Ok(());
         }
         match rights.first() {
             Some(right) => Err(self.lacks(*right)),
-            None => Err(StreamFault::LoginNeeded),
+            None => Err(Fault::LoginNeeded),
         }
     }
 
     /// Checks whether the login holds and has `right` on all streams at and below `path`.
-    pub(crate) fn require_below(&self, right: Right, path: &str) -> Result<(), StreamFault> {
+    pub(crate) fn require_below(&self, right: Right, path: &str) -> Result<(), Fault> {
         self.check()?;
         if self.login.grants.allow_below(right, path) {
             Ok(())
@@ -109,26 +109,26 @@ impl Session {
     }
 
     /// Checks whether the login holds.
-    pub(crate) fn check(&self) -> Result<(), StreamFault> {
+    pub(crate) fn check(&self) -> Result<(), Fault> {
         match (self.has_ended(), self.login.is_known()) {
             (false, _) => Ok(()),
-            (true, true) => Err(StreamFault::LoginEnded),
-            (true, false) => Err(StreamFault::LoginNeeded),
+            (true, true) => Err(Fault::LoginEnded),
+            (true, false) => Err(Fault::LoginNeeded),
         }
     }
 
-    fn lacks(&self, right: Right) -> StreamFault {
+    fn lacks(&self, right: Right) -> Fault {
         if !self.login.is_known() {
-            return StreamFault::LoginNeeded;
+            return Fault::LoginNeeded;
         }
-        StreamFault::Forbidden {
+        Fault::Forbidden {
             right: right.word(),
             hint: self.login.hint().map(|hint| hint.to_string()),
         }
     }
 
     /// The names on which the login has `right`, for lists.
-    pub(crate) fn ranges(&self, right: Right) -> Result<Vec<Range>, StreamFault> {
+    pub(crate) fn ranges(&self, right: Right) -> Result<Vec<Range>, Fault> {
         self.check()?;
         let ranges = self.login.grants.ranges(right);
         if ranges.is_empty() {
@@ -139,7 +139,7 @@ impl Session {
     }
 
     /// Counts what the client does, and refuses it beyond a limit.
-    pub(crate) fn spend(&self, what: Use) -> Result<(), StreamFault> {
+    pub(crate) fn spend(&self, what: Use) -> Result<(), Fault> {
         let Some(limiter) = &self.limiter else { return Ok(()) };
         let limit = match what {
             Use::Request => ClientLimit::Requests,
@@ -177,7 +177,7 @@ impl Session {
     }
 
     /// Refuses a client that is beyond its byte limit.
-    pub(crate) fn check_bytes(&self) -> Result<(), StreamFault> {
+    pub(crate) fn check_bytes(&self) -> Result<(), Fault> {
         let wait = self.read_delay();
         // The limits delay a producer's write instead.
         if wait.is_zero() || self.delay.is_some() {
@@ -187,7 +187,7 @@ impl Session {
     }
 
     /// Counts a live read for as long as the result exists.
-    pub(crate) fn begin_live_read(&self) -> Result<Option<LiveRead>, StreamFault> {
+    pub(crate) fn begin_live_read(&self) -> Result<Option<LiveRead>, Fault> {
         match &self.limiter {
             Some(limiter) => limiter
                 .begin_live_read(&self.client)

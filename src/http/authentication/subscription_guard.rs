@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use weir_auth::{Principal, Range, Right};
 use weir_budget::{Client, Held};
-use weir_protocol::{ListRequest, StreamFault, StreamName, Timestamp};
+use weir_protocol::{Fault, ListRequest, StreamName, Timestamp};
 use weir_subscription::api::SubscriptionApi;
 use weir_subscription::json::PublicKey;
 use weir_subscription::{
@@ -29,11 +29,11 @@ pub(crate) struct SubscriptionGuard {
 }
 
 impl SubscriptionGuard {
-    fn require(&self, id: &str) -> Result<(), StreamFault> {
+    fn require(&self, id: &str) -> Result<(), Fault> {
         self.session.require(Right::Subscribe, id)
     }
 
-    fn require_reach(&self, id: &str, config: &Config) -> Result<(), StreamFault> {
+    fn require_reach(&self, id: &str, config: &Config) -> Result<(), Fault> {
         for reach in config.reach() {
             match reach {
                 Reach::Itself => self.require(id)?,
@@ -46,7 +46,7 @@ impl SubscriptionGuard {
     }
 
     /// Workers learn names and tails of linked streams.
-    fn require_streams(&self, streams: &[String]) -> Result<(), StreamFault> {
+    fn require_streams(&self, streams: &[String]) -> Result<(), Fault> {
         streams
             .iter()
             .try_for_each(|stream| self.session.require(Right::Read, stream))

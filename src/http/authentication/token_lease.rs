@@ -10,7 +10,7 @@ use http::request::Parts;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use weir_auth::{Login, Principal};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 
 use super::login::has_simple_token;
@@ -68,7 +68,7 @@ impl TokenLease {
     ///
     /// # Errors
     /// When no renewal comes in time.
-    pub async fn check(&self, login: &Login) -> Result<(), StreamFault> {
+    pub async fn check(&self, login: &Login) -> Result<(), Fault> {
         if !matches!(login.principal, Principal::Token(..)) || self.holds() {
             return Ok(());
         }
@@ -79,7 +79,7 @@ impl TokenLease {
     ///
     /// # Errors
     /// If this node may have missed the creation of the request's token, so that the client should retry.
-    pub async fn check_failed_login(&self, request: &Parts, logs_in: impl FnOnce() -> bool) -> Result<(), StreamFault> {
+    pub async fn check_failed_login(&self, request: &Parts, logs_in: impl FnOnce() -> bool) -> Result<(), Fault> {
         if self.holds() || !has_simple_token(request) {
             return Ok(());
         }
@@ -94,7 +94,7 @@ impl TokenLease {
         self.0.borrow().holds()
     }
 
-    pub(crate) async fn renewed(&self) -> Result<(), StreamFault> {
+    pub(crate) async fn renewed(&self) -> Result<(), Fault> {
         let mut states = self.0.subscribe();
         let decided = states.wait_for(|state| state.holds() || !state.expects_renewal);
         // Boxed, so that the rare wait does not enlarge the future of every request.

@@ -6,7 +6,7 @@
 use http::header::{HeaderName, IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, Method};
 use weir_protocol::{
-    CreateFailure, CreateStreamResult, Created, Incarnation, Offset, Precondition, ReadFrom, Timestamp, Unmet,
+    CreateError, CreateStreamResult, Created, Incarnation, Offset, Precondition, ReadFrom, Timestamp, Unmet,
     WriteError, WriteResult, Written, headers,
 };
 use weir_subscription::Refusal;
@@ -129,10 +129,10 @@ fn refuse_unsupported(headers: Fields<'_>, supported: &HeaderName) -> Result<(),
 
 impl CreateCondition {
     /// Fails if the create found an existing stream but had to make a new one. Nothing was changed then.
-    pub(crate) fn check(self, created: WriteResult<Created, CreateFailure>) -> Result<Written<Created>, Problem> {
+    pub(crate) fn check(self, created: WriteResult<Created, CreateError>) -> Result<Written<Created>, Problem> {
         let existed = match &created {
             Ok(created) => created.result.status == CreateStreamResult::AlreadyExists,
-            Err(error) => matches!(error, WriteError::Failed(CreateFailure::ConfigMismatch(_))),
+            Err(error) => matches!(error, WriteError::Failed(CreateError::ConfigMismatch(_))),
         };
         if self == Self::New && existed {
             return Err(Problem::new(

@@ -4,7 +4,7 @@ use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Serialize;
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_subscription::{Code, Refusal, Root, SubscriptionFailure, refused};
 
 use super::bearer::Challenge;
@@ -75,8 +75,8 @@ impl From<Problem> for ControlError {
     }
 }
 
-impl From<StreamFault> for ControlError {
-    fn from(fault: StreamFault) -> Self {
+impl From<Fault> for ControlError {
+    fn from(fault: Fault) -> Self {
         Problem::from(fault).into()
     }
 }
@@ -85,9 +85,7 @@ impl From<SubscriptionFailure> for ControlError {
     fn from(failure: SubscriptionFailure) -> Self {
         match failure {
             // These need their challenge.
-            SubscriptionFailure::Fault(fault @ (StreamFault::LoginEnded | StreamFault::Forbidden { .. })) => {
-                fault.into()
-            }
+            SubscriptionFailure::Fault(fault @ (Fault::LoginEnded | Fault::Forbidden { .. })) => fault.into(),
             other => Refusal::from(other).into(),
         }
     }

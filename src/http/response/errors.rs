@@ -2,13 +2,13 @@
 
 use weir_auth::LimitReached;
 use weir_budget::OverBudget;
-use weir_protocol::failure::ClientLimit;
+use weir_protocol::error::ClientLimit;
 use weir_protocol::json::JsonError;
 use weir_protocol::name::NameError;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{
-    AppendFailure, CreateFailure, DeleteFailure, Feature, HeadFailure, Offset, ReadFailure, StreamFault, TrimFailure,
-    Unmet, WriteError, headers,
+    AppendError, CreateError, DeleteError, Fault, Feature, HeadError, Offset, ReadError, TrimError, Unmet, WriteError,
+    headers,
 };
 
 use super::bearer::Challenge;
@@ -30,8 +30,8 @@ fn trimmed(earliest: Offset) -> Problem {
         .with_text(headers::STREAM_EARLIEST_OFFSET, &earliest)
 }
 
-pub(crate) fn limit_reached(limit: ClientLimit, reached: LimitReached) -> StreamFault {
-    StreamFault::LimitReached {
+pub(crate) fn limit_reached(limit: ClientLimit, reached: LimitReached) -> Fault {
+    Fault::LimitReached {
         limit,
         retry_after_seconds: reached.retry_after_seconds,
     }
@@ -84,35 +84,35 @@ impl From<OverBudget> for Problem {
     }
 }
 
-impl From<StreamFault> for Problem {
-    fn from(fault: StreamFault) -> Self {
+impl From<Fault> for Problem {
+    fn from(fault: Fault) -> Self {
         match fault {
-            StreamFault::Unavailable(reason @ FaultReason::DiskLimit) => Self::new(Code::Overloaded, reason.text())
+            Fault::Unavailable(reason @ FaultReason::DiskLimit) => Self::new(Code::Overloaded, reason.text())
                 .because(Reason::Queue)
                 .retry_later(),
-            StreamFault::Unavailable(reason) => Self::new(Code::Unavailable, reason.text()).retry_later(),
-            StreamFault::Overloaded => Self::new(Code::Overloaded, "nothing was changed; retry in a moment")
+            Fault::Unavailable(reason) => Self::new(Code::Unavailable, reason.text()).retry_later(),
+            Fault::Overloaded => Self::new(Code::Overloaded, "nothing was changed; retry in a moment")
                 .because(Reason::Queue)
                 .retry_later(),
-            StreamFault::OutcomeUnknown => Self::new(
+            Fault::OutcomeUnknown => Self::new(
                 Code::OutcomeUnknown,
                 "retry with the same producer headers, so that the write is applied at most once",
             )
             .retry_later(),
-            StreamFault::TooLarge => Self::new(
+            Fault::TooLarge => Self::new(
                 Code::BodyTooLarge,
                 "the write is too large to replicate: split it into several appends",
             ),
-            StreamFault::StorageFull => Self::new(
+            Fault::StorageFull => Self::new(
                 Code::StorageFull,
                 "nothing was changed; retry when the server has free disk space",
             ),
-            StreamFault::MemoryFull => Self::new(
+            Fault::MemoryFull => Self::new(
                 Code::StorageFull,
                 "nothing was changed; the server keeps its streams in memory: delete some, or raise its memory_bytes",
             ),
             // Official clients retry a 507 or 429 for ever, and producers take a 403 for a newer epoch.
-            StreamFault::QuotaExceeded { prefix, limit, unit } => Self::new(
+            Fault::QuotaExceeded { prefix, limit, unit } => Self::new(
                 Code::QuotaExceeded,
                 format!(
                     "'{prefix}' may have at most {limit} {unit}; nothing was changed. Delete or trim streams, or \
@@ -120,24 +120,22 @@ impl From<StreamFault> for Problem {
                 ),
             )
             .because(Reason::Quota),
-            StreamFault::TooManyStreams => Self::of(Code::TooManyStreams, &fault),
-            StreamFault::Unsupported(lack) => Self::new(Code::UnsupportedFeature, lack.to_string()),
-            StreamFault::LoginNeeded => {
-                Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer TOKEN")
-            }
-            StreamFault::LoginEnded => Self::challenge(Challenge::InvalidToken, &fault),
-            StreamFault::Forbidden { right, hint } => {
+            Fault::TooManyStreams => Self::of(Code::TooManyStreams, &fault),
+            Fault::Unsupported(lack) => Self::new(Code::UnsupportedFeature, lack.to_string()),
+            Fault::LoginNeeded => Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer TOKEN"),
+            Fault::LoginEnded => Self::challenge(Challenge::InvalidToken, &fault),
+            Fault::Forbidden { right, hint } => {
                 let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
                 let reason = format!("the token lacks the permission to {right} here{hint}");
                 Self::challenge(Challenge::InsufficientScope, &reason)
             }
-            StreamFault::LimitReached {
+            Fault::LimitReached {
                 limit,
                 retry_after_seconds,
             } => Self::new(Code::LimitReached, "nothing was changed")
                 .because(limit.into())
                 .with_text("retry-after", &retry_after_seconds),
-            StreamFault::Damaged { cause, from, resume } => {
+            Fault::Damaged { cause, from, resume } => {
                 tracing::debug!(%cause, "a read found no intact copy");
                 let from = from.map(|from| format!(" from offset {from}")).unwrap_or_default();
                 let resume = resume.map(|at| format!("; the next intact message is at offset {at}"));
@@ -147,7 +145,7 @@ impl From<StreamFault> for Problem {
                     format!("no reachable replica has an intact copy of the data{from}{resume}"),
                 )
             }
-            StreamFault::Storage(cause) => {
+            Fault::Storage(cause) => {
                 tracing::error!(%cause, "the storage failed");
                 Self::new(Code::Internal, "the storage failed; see the server's log")
             }
@@ -156,68 +154,68 @@ impl From<StreamFault> for Problem {
 }
 
 /// Data that a fork inherited from another group. The layer below resolves it; if it did not, a retry may succeed.
-const UNROUTED: StreamFault = FaultReason::Unrouted.fault();
+const UNROUTED: Fault = FaultReason::Unrouted.fault();
 
-impl From<CreateFailure> for Problem {
-    fn from(error: CreateFailure) -> Self {
+impl From<CreateError> for Problem {
+    fn from(error: CreateError) -> Self {
         let source = |code, detail: &'static str| Self::new(code, detail).of_subject(Subject::Source);
         match error {
-            CreateFailure::ConfigMismatch(what) => stream(Code::StreamExists, format!("has a different {what}")),
-            CreateFailure::NameHeld => stream(Code::NameHeld, "can be created again once its forks are deleted"),
-            CreateFailure::SourceNotFound => source(Code::ForkSourceNotFound, NOT_FOUND_DETAIL),
-            CreateFailure::SourceGone => source(Code::ForkSourceGone, GONE_DETAIL),
-            CreateFailure::SourceTypeMismatch(actual) => {
+            CreateError::ConfigMismatch(what) => stream(Code::StreamExists, format!("has a different {what}")),
+            CreateError::NameHeld => stream(Code::NameHeld, "can be created again once its forks are deleted"),
+            CreateError::SourceNotFound => source(Code::ForkSourceNotFound, NOT_FOUND_DETAIL),
+            CreateError::SourceGone => source(Code::ForkSourceGone, GONE_DETAIL),
+            CreateError::SourceTypeMismatch(actual) => {
                 Self::new(Code::ForkContentTypeMismatch, format!("has '{actual}'")).of_subject(Subject::Source)
             }
-            CreateFailure::ForkOffsetBeyondTail => source(Code::ForkOffsetBeyondTail, "ends before Stream-Fork-Offset"),
-            CreateFailure::ForkOffsetTrimmed(earliest) => trimmed(earliest).of_subject(Subject::Source),
-            CreateFailure::ForkOffsetInvalid => source(
+            CreateError::ForkOffsetBeyondTail => source(Code::ForkOffsetBeyondTail, "ends before Stream-Fork-Offset"),
+            CreateError::ForkOffsetTrimmed(earliest) => trimmed(earliest).of_subject(Subject::Source),
+            CreateError::ForkOffsetInvalid => source(
                 Code::ForkOffsetInvalid,
                 "has no message that begins at Stream-Fork-Offset",
             ),
-            CreateFailure::ForkSubOffsetOvershoot => source(
+            CreateError::ForkSubOffsetOvershoot => source(
                 Code::ForkSubOffsetOvershoot,
                 "has less data after Stream-Fork-Offset than Stream-Fork-Sub-Offset asks for",
             ),
-            CreateFailure::ForkTooDeep => source(Code::ForkTooDeep, "is at the maximum fork depth"),
-            CreateFailure::TooLong => stream(Code::StreamFull, FULL_DETAIL),
-            CreateFailure::Elsewhere => UNROUTED.into(),
-            CreateFailure::Fault(fault) => fault.into(),
+            CreateError::ForkTooDeep => source(Code::ForkTooDeep, "is at the maximum fork depth"),
+            CreateError::TooLong => stream(Code::StreamFull, FULL_DETAIL),
+            CreateError::Elsewhere => UNROUTED.into(),
+            CreateError::Fault(fault) => fault.into(),
         }
     }
 }
 
-impl From<AppendFailure> for Problem {
-    fn from(error: AppendFailure) -> Self {
+impl From<AppendError> for Problem {
+    fn from(error: AppendError) -> Self {
         match error {
-            AppendFailure::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
-            AppendFailure::Gone => stream(Code::StreamGone, GONE_DETAIL),
-            AppendFailure::Closed { next_offset } => stream(Code::StreamClosed, format!("ends at {next_offset}"))
+            AppendError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            AppendError::Gone => stream(Code::StreamGone, GONE_DETAIL),
+            AppendError::Closed { next_offset } => stream(Code::StreamClosed, format!("ends at {next_offset}"))
                 .with_text(headers::STREAM_CLOSED, &"true")
                 .with_text(headers::STREAM_NEXT_OFFSET, &next_offset),
-            AppendFailure::ContentTypeMismatch(actual) => stream(Code::ContentTypeMismatch, format!("has '{actual}'")),
+            AppendError::ContentTypeMismatch(actual) => stream(Code::ContentTypeMismatch, format!("has '{actual}'")),
             // The official clients' test suite distinguishes this conflict from others by the word "sequence".
-            AppendFailure::StreamSeqRegression => stream(
+            AppendError::StreamSeqRegression => stream(
                 Code::StreamSeqRegression,
                 "has an append with this sequence value or a greater one",
             ),
-            AppendFailure::EpochFenced { current_epoch } => stream(
+            AppendError::EpochFenced { current_epoch } => stream(
                 Code::ProducerFenced,
                 format!("has Producer-Epoch {current_epoch} for this producer"),
             )
             .with_text(headers::PRODUCER_EPOCH, &current_epoch),
-            AppendFailure::SequenceGap { expected, received } => stream(
+            AppendError::SequenceGap { expected, received } => stream(
                 Code::ProducerGap,
                 format!("expects Producer-Seq {expected} next, not {received}"),
             )
             .with_text(headers::PRODUCER_EXPECTED_SEQ, &expected)
             .with_text(headers::PRODUCER_RECEIVED_SEQ, &received),
-            AppendFailure::EpochMustStartAtZero => stream(
+            AppendError::EpochMustStartAtZero => stream(
                 Code::ProducerEpochStart,
                 "has no append from this producer in this epoch yet, so send Producer-Seq: 0",
             ),
-            AppendFailure::TooLong => stream(Code::StreamFull, FULL_DETAIL),
-            AppendFailure::Fault(fault) => fault.into(),
+            AppendError::TooLong => stream(Code::StreamFull, FULL_DETAIL),
+            AppendError::Fault(fault) => fault.into(),
         }
     }
 }
@@ -248,51 +246,51 @@ impl From<Unmet> for Problem {
     }
 }
 
-impl From<DeleteFailure> for Problem {
-    fn from(error: DeleteFailure) -> Self {
+impl From<DeleteError> for Problem {
+    fn from(error: DeleteError) -> Self {
         match error {
-            DeleteFailure::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
-            DeleteFailure::Gone => stream(Code::StreamGone, GONE_DETAIL),
-            DeleteFailure::Fault(fault) => fault.into(),
+            DeleteError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            DeleteError::Gone => stream(Code::StreamGone, GONE_DETAIL),
+            DeleteError::Fault(fault) => fault.into(),
         }
     }
 }
 
-impl From<TrimFailure> for Problem {
-    fn from(error: TrimFailure) -> Self {
+impl From<TrimError> for Problem {
+    fn from(error: TrimError) -> Self {
         Self::from(match error {
-            TrimFailure::NotFound => ReadFailure::NotFound,
-            TrimFailure::Gone => ReadFailure::Gone,
-            TrimFailure::OffsetBeyondTail => ReadFailure::OffsetBeyondTail,
-            TrimFailure::OffsetInvalid => ReadFailure::OffsetInvalid,
-            TrimFailure::Fault(fault) => fault.into(),
+            TrimError::NotFound => ReadError::NotFound,
+            TrimError::Gone => ReadError::Gone,
+            TrimError::OffsetBeyondTail => ReadError::OffsetBeyondTail,
+            TrimError::OffsetInvalid => ReadError::OffsetInvalid,
+            TrimError::Fault(fault) => fault.into(),
         })
     }
 }
 
-impl From<HeadFailure> for Problem {
-    fn from(error: HeadFailure) -> Self {
+impl From<HeadError> for Problem {
+    fn from(error: HeadError) -> Self {
         match error {
-            HeadFailure::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
-            HeadFailure::Gone => stream(Code::StreamGone, GONE_DETAIL),
-            HeadFailure::Fault(fault) => fault.into(),
+            HeadError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            HeadError::Gone => stream(Code::StreamGone, GONE_DETAIL),
+            HeadError::Fault(fault) => fault.into(),
         }
     }
 }
 
-impl From<ReadFailure> for Problem {
-    fn from(error: ReadFailure) -> Self {
+impl From<ReadError> for Problem {
+    fn from(error: ReadError) -> Self {
         match error {
-            ReadFailure::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
-            ReadFailure::Gone => stream(Code::StreamGone, GONE_DETAIL),
-            ReadFailure::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before the requested offset"),
-            ReadFailure::OffsetInvalid => stream(
+            ReadError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            ReadError::Gone => stream(Code::StreamGone, GONE_DETAIL),
+            ReadError::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before the requested offset"),
+            ReadError::OffsetInvalid => stream(
                 Code::InvalidOffset,
                 "has no message that begins at the requested offset",
             ),
-            ReadFailure::OffsetTrimmed(earliest) => trimmed(earliest),
-            ReadFailure::Elsewhere => UNROUTED.into(),
-            ReadFailure::Fault(fault) => fault.into(),
+            ReadError::OffsetTrimmed(earliest) => trimmed(earliest),
+            ReadError::Elsewhere => UNROUTED.into(),
+            ReadError::Fault(fault) => fault.into(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Why a request is refused, for the metrics and the cluster's status.
 
-use weir_protocol::failure::ClientLimit;
+use weir_protocol::error::ClientLimit;
 
 /// Why a request is refused. It is an extension of the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,7 +12,7 @@ use http::request::Parts;
 use http::{HeaderMap, Request, StatusCode, Version};
 use weir_auth::Login;
 use weir_budget::{Client, OverBudget};
-use weir_protocol::{StreamFault, headers};
+use weir_protocol::{Fault, headers};
 
 use super::dispatch::dispatch;
 use super::front_end::FrontEnd;
@@ -170,7 +170,7 @@ impl FrontEnd {
     ) -> Result<(), Box<Response>> {
         let Call { route, parts, body, .. } = call;
         let route = &*route;
-        let refuse = |fault: StreamFault| Box::new(route.refuse(fault.into()));
+        let refuse = |fault: Fault| Box::new(route.refuse(fault.into()));
         let open = |caller| Session::open(logins, &self.common.clock, caller, &app.client).map_err(refuse);
         let session = match caller {
             Ok(caller) => open(caller)?,
@@ -202,7 +202,7 @@ impl FrontEnd {
         Ok(())
     }
 
-    async fn confirm_failed_login(&self, logins: &Logins, request: &Parts) -> Result<(), StreamFault> {
+    async fn confirm_failed_login(&self, logins: &Logins, request: &Parts) -> Result<(), Fault> {
         let Some(lease) = &self.common.token_lease else {
             return Ok(());
         };

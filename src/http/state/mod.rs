@@ -24,7 +24,7 @@ use http::request::Parts;
 use weir_auth::{Right, Use};
 use weir_budget::Client;
 use weir_protocol::api::StreamApi;
-use weir_protocol::{Clock, Create, StreamFault, StreamName, cursor};
+use weir_protocol::{Clock, Create, Fault, StreamName, cursor};
 use weir_subscription::api::SubscriptionApi;
 
 use self::broadcast::SubscriberGroups;
@@ -127,9 +127,9 @@ impl App {
     /// The state for the rest of a response whose extent the guard has admitted. It stays valid after the login expires,
     /// or a slow client with short-lived logins could never finish. A revocation ends it. The token lease is not
     /// needed here: all of the data was stored before [`App::confirm_login`] let the headers pass.
-    pub(crate) fn for_admitted_read(&self) -> Result<Self, StreamFault> {
+    pub(crate) fn for_admitted_read(&self) -> Result<Self, Fault> {
         if self.session().is_some_and(|session| session.is_revoked()) {
-            return Err(StreamFault::LoginNeeded);
+            return Err(Fault::LoginNeeded);
         }
         Ok(self.without_session())
     }
@@ -153,7 +153,7 @@ impl App {
     }
 
     /// Checks the permissions for a create before its body arrives. The create itself checks them again.
-    pub(crate) fn check_create(&self, name: &StreamName, create: &Create) -> Result<(), StreamFault> {
+    pub(crate) fn check_create(&self, name: &StreamName, create: &Create) -> Result<(), Fault> {
         match self.session() {
             Some(session) => guard::check_create(session, name, create),
             None => Ok(()),
@@ -161,7 +161,7 @@ impl App {
     }
 
     /// Checks the permission for an append before its body arrives.
-    pub(crate) fn check_append(&self, name: &StreamName) -> Result<(), StreamFault> {
+    pub(crate) fn check_append(&self, name: &StreamName) -> Result<(), Fault> {
         match self.session() {
             Some(session) => guard::check_append(session, name),
             None => Ok(()),
@@ -169,7 +169,7 @@ impl App {
     }
 
     /// Checks the permissions for a part of an import before its body arrives.
-    pub(crate) fn check_import(&self, name: &StreamName) -> Result<(), StreamFault> {
+    pub(crate) fn check_import(&self, name: &StreamName) -> Result<(), Fault> {
         match self.session() {
             Some(session) => guard::check_import(session, name),
             None => Ok(()),
@@ -177,7 +177,7 @@ impl App {
     }
 
     /// Checks the permission for a trim before its body arrives.
-    pub(crate) fn check_delete(&self, name: &StreamName) -> Result<(), StreamFault> {
+    pub(crate) fn check_delete(&self, name: &StreamName) -> Result<(), Fault> {
         match self.session() {
             Some(session) => guard::check_delete(session, name),
             None => Ok(()),
@@ -185,7 +185,7 @@ impl App {
     }
 
     /// Checks the permission for an operation on a subscription before its body arrives.
-    pub(crate) fn check_subscribe(&self, id: &str) -> Result<(), StreamFault> {
+    pub(crate) fn check_subscribe(&self, id: &str) -> Result<(), Fault> {
         match self.session() {
             Some(session) => session.require(Right::Subscribe, id),
             None => Ok(()),
@@ -193,7 +193,7 @@ impl App {
     }
 
     /// Refuses a client that is beyond its byte limit, before any work is done for it.
-    pub(crate) fn check_bytes(&self) -> Result<(), StreamFault> {
+    pub(crate) fn check_bytes(&self) -> Result<(), Fault> {
         match self.session() {
             Some(session) => session.check_bytes(),
             None => Ok(()),
@@ -202,7 +202,7 @@ impl App {
 
     /// Checks that the login still holds, by tokens that are recent enough. Data may be sent only if this succeeds after it
     /// was read: the process may have been paused at any point before.
-    pub(crate) async fn confirm_login(&self) -> Result<(), StreamFault> {
+    pub(crate) async fn confirm_login(&self) -> Result<(), Fault> {
         let Some(session) = self.session() else { return Ok(()) };
         if let Some(lease) = &self.token_lease {
             lease.check(session.login()).await?;
@@ -228,7 +228,7 @@ impl App {
     }
 
     /// Counts the creation of a subscription, and refuses it beyond the limit.
-    pub(crate) fn spend_create(&self) -> Result<(), StreamFault> {
+    pub(crate) fn spend_create(&self) -> Result<(), Fault> {
         match self.session() {
             Some(session) => session.spend(Use::Create),
             None => Ok(()),
@@ -237,7 +237,7 @@ impl App {
 
     /// Counts the messages of a response, once per request, and refuses them beyond the limit. Their size is unknown before
     /// the read.
-    pub(crate) fn spend(&self, bytes: u64) -> Result<(), StreamFault> {
+    pub(crate) fn spend(&self, bytes: u64) -> Result<(), Fault> {
         match self.session() {
             Some(session) => session.spend(Use::Bytes(bytes)),
             None => Ok(()),

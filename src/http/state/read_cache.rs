@@ -19,7 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use weir_budget::{Client, Cost, Pool, Reservation, compute, hold};
 use weir_protocol::api::{HeldRead, StreamApi};
 use weir_protocol::sse::{self, Control};
-use weir_protocol::{Consistency, Described, Incarnation, Offset, Read, ReadFailure, ReadFrom, ReadResult, StreamName};
+use weir_protocol::{Consistency, Described, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName};
 
 use super::text;
 use crate::admission::permit::ResponsePermit;
@@ -233,7 +233,7 @@ pub(crate) enum ReadMiss {
     /// Another stream has the name now.
     Replaced,
     /// The read failed.
-    Failed(ReadFailure),
+    Failed(ReadError),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep};
 use weir_auth::{Limiter, Limits};
 use weir_http::{Logins, Settings};
-use weir_protocol::{ContentType, Create, Lifetime, Payload, StreamFault, StreamName};
+use weir_protocol::{ContentType, Create, Fault, Lifetime, Payload, StreamName};
 
 use crate::logins::{bearer, guarded, policy};
 use crate::support::{Answer, Front, fed};
@@ -301,7 +301,7 @@ async fn items_and_malformed_requests_count_against_byte_limit() {
 #[tokio::test]
 async fn unavailable_item_closes_connection() {
     let front = with_streams(Front::new(), &["s"]).await;
-    *front.fake.next_append.lock() = Some(StreamFault::OutcomeUnknown.into());
+    *front.fake.next_append.lock() = Some(Fault::OutcomeUnknown.into());
     for (status, connection) in [(503, "close"), (204, "")] {
         let response = send(&front, json!([text("s", "a")])).await;
         assert_eq!(statuses(&response.body), [(0, status)]);

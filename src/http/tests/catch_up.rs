@@ -7,7 +7,7 @@ use http::{Request, Version};
 use http_body_util::BodyExt as _;
 use tower::ServiceExt as _;
 use weir_http::{Compat, ResponseLimit, Settings};
-use weir_protocol::{Offset, ReadFailure, StreamFault};
+use weir_protocol::{Fault, Offset, ReadError};
 
 use crate::logins::{bearer, guarded};
 use crate::support::{Front, offset, path};
@@ -88,10 +88,10 @@ async fn only_persistent_failure_aborts_body() {
                 .into_body()
         };
         for (error, survives) in [
-            (StreamFault::Storage("a bad disk".to_owned()).into(), false),
-            (StreamFault::Overloaded.into(), true),
+            (Fault::Storage("a bad disk".to_owned()).into(), false),
+            (Fault::Overloaded.into(), true),
             // Of a lagging replica.
-            (ReadFailure::NotFound, true),
+            (ReadError::NotFound, true),
         ] {
             let body = start().await;
             *front.fake.next_read.lock() = Some(error);

@@ -16,11 +16,11 @@ use weir_protocol::producer::{ProducerCheck, ProducerState, check};
 use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, AppendFailure, Appended, Clock, Consistency, ContentType, Create, CreateFailure, CreateStreamResult,
-    Created, DeleteFailure, Described, HeadFailure, Incarnation, Lifetime, ListFilter, ListPage, ListRequest, Offset,
-    Payload, Precondition, ProducerAck, Read, ReadFailure, ReadFrom, ReadResult, Run, StreamFault, StreamMetadata,
-    StreamName, StreamSeq, StreamSummary, TailEvent, TailWatch, Timestamp, TrimFailure, Unmet, Window, WriteError,
-    WriteOptions, WriteResult, Written,
+    Append, AppendError, Appended, Clock, Consistency, ContentType, Create, CreateError, CreateStreamResult, Created,
+    DeleteError, Described, Fault, HeadError, Incarnation, Lifetime, ListFilter, ListPage, ListRequest, Offset,
+    Payload, Precondition, ProducerAck, Read, ReadError, ReadFrom, ReadResult, Run, StreamMetadata, StreamName,
+    StreamSeq, StreamSummary, TailEvent, TailWatch, Timestamp, TrimError, Unmet, Window, WriteError, WriteOptions,
+    WriteResult, Written,
 };
 
 /// The time in every test: one second after the protocol's cursor epoch plus 1000 intervals.
@@ -95,12 +95,12 @@ pub(crate) struct Fake {
     /// If present, holds all appends, as a server may do after their clients are gone.
     pub(crate) kept_appends: Mutex<Option<Vec<Append>>>,
     /// The error of the next append, create and so on, which then does nothing.
-    pub(crate) next_append: Mutex<Option<AppendFailure>>,
-    pub(crate) next_create: Mutex<Option<CreateFailure>>,
-    pub(crate) next_delete: Mutex<Option<DeleteFailure>>,
-    pub(crate) next_head: Mutex<Option<HeadFailure>>,
-    pub(crate) next_read: Mutex<Option<ReadFailure>>,
-    pub(crate) next_list: Mutex<Option<StreamFault>>,
+    pub(crate) next_append: Mutex<Option<AppendError>>,
+    pub(crate) next_create: Mutex<Option<CreateError>>,
+    pub(crate) next_delete: Mutex<Option<DeleteError>>,
+    pub(crate) next_head: Mutex<Option<HeadError>>,
+    pub(crate) next_read: Mutex<Option<ReadError>>,
+    pub(crate) next_list: Mutex<Option<Fault>>,
     /// A message that another writer appends just before the next head.
     pub(crate) before_head: Mutex<Option<&'static str>>,
     /// If present, each watch takes a permit, or waits for one.
@@ -195,7 +195,7 @@ fn injected<E>(slot: &Mutex<Option<E>>) -> Result<(), E> {
 }
 
 impl Fake {
-    pub(crate) fn create_stream(&self, name: &StreamName, create: Create) -> Result<Created, CreateFailure> {
+    pub(crate) fn create_stream(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
         *self.last_create.lock() = Some(create.clone());
         injected(&self.next_create)?;
         let mut entries = self.entries.lock();
@@ -209,19 +209,19 @@ impl Fake {
         if let Some(request) = &create.fork {
             let source = entries
                 .get_mut(request.source.as_str())
-                .ok_or(CreateFailure::SourceNotFound)?;
+                .ok_or(CreateError::SourceNotFound)?;
             if source.is_gone {
-                return Err(CreateFailure::SourceGone);
+                return Err(CreateError::SourceGone);
             }
             if content_type
                 .as_ref()
                 .is_some_and(|own| !own.same_media_type(&source.content_type))
             {
-                return Err(CreateFailure::SourceTypeMismatch(source.content_type.clone()));
+                return Err(CreateError::SourceTypeMismatch(source.content_type.clone()));
             }
             let at = request.offset.unwrap_or(source.next_offset());
             if at > source.next_offset() {
-                return Err(CreateFailure::ForkOffsetBeyondTail);
+                return Err(CreateError::ForkOffsetBeyondTail);
             }
             let mut position = 0;
             for message in &source.messages {
@@ -266,7 +266,7 @@ impl Fake {
         Ok(created)
     }
 
-    async fn append_to(&self, name: &StreamName, append: Append) -> Result<Appended, AppendFailure> {
+    async fn append_to(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
         if let Some(kept) = &mut *self.kept_appends.lock() {
             kept.push(append.clone());
         }
@@ -278,9 +278,9 @@ impl Fake {
             drop(gate.acquire().await);
         }
         let mut entries = self.entries.lock();
-        let entry = entries.get_mut(name.as_str()).ok_or(AppendFailure::NotFound)?;
+        let entry = entries.get_mut(name.as_str()).ok_or(AppendError::NotFound)?;
         if entry.is_gone {
-            return Err(AppendFailure::Gone);
+            return Err(AppendError::Gone);
         }
         let next_offset = entry.next_offset();
         let tuple = append
@@ -294,7 +294,7 @@ impl Fake {
                 append.payload.is_empty()
             };
             if !repeats {
-                return Err(AppendFailure::Closed { next_offset });
+                return Err(AppendError::Closed { next_offset });
             }
             return Ok(Appended {
                 next_offset,
@@ -310,7 +310,7 @@ impl Fake {
             && let Some(content_type) = append.content_type
             && !content_type.same_media_type(&entry.content_type)
         {
-            return Err(AppendFailure::ContentTypeMismatch(entry.content_type.clone()));
+            return Err(AppendError::ContentTypeMismatch(entry.content_type.clone()));
         }
         let mut ack = None;
         if let Some(producer) = &append.producer {
@@ -318,11 +318,11 @@ impl Fake {
             let (state, duplicate) = match check(state, producer.epoch, producer.seq) {
                 ProducerCheck::Accept(state) => (state, false),
                 ProducerCheck::Duplicate(state) => (state, true),
-                ProducerCheck::Fenced { current_epoch } => return Err(AppendFailure::EpochFenced { current_epoch }),
+                ProducerCheck::Fenced { current_epoch } => return Err(AppendError::EpochFenced { current_epoch }),
                 ProducerCheck::Gap { expected, received } => {
-                    return Err(AppendFailure::SequenceGap { expected, received });
+                    return Err(AppendError::SequenceGap { expected, received });
                 }
-                ProducerCheck::EpochMustStartAtZero => return Err(AppendFailure::EpochMustStartAtZero),
+                ProducerCheck::EpochMustStartAtZero => return Err(AppendError::EpochMustStartAtZero),
             };
             ack = Some(ProducerAck {
                 epoch: state.epoch,
@@ -340,7 +340,7 @@ impl Fake {
         }
         if append.stream_seq.is_some() {
             if entry.stream_seq >= append.stream_seq {
-                return Err(AppendFailure::StreamSeqRegression);
+                return Err(AppendError::StreamSeqRegression);
             }
             entry.stream_seq = append.stream_seq;
         }
@@ -358,12 +358,12 @@ impl Fake {
         })
     }
 
-    fn delete_stream(&self, name: &StreamName) -> Result<(), DeleteFailure> {
+    fn delete_stream(&self, name: &StreamName) -> Result<(), DeleteError> {
         injected(&self.next_delete)?;
         let mut entries = self.entries.lock();
-        let entry = entries.get_mut(name.as_str()).ok_or(DeleteFailure::NotFound)?;
+        let entry = entries.get_mut(name.as_str()).ok_or(DeleteError::NotFound)?;
         if entry.is_gone {
-            return Err(DeleteFailure::Gone);
+            return Err(DeleteError::Gone);
         }
         entry.tail.send_replace(TailEvent::Gone);
         if entry.forks > 0 {
@@ -402,7 +402,7 @@ impl StreamApi for Fake {
         name: &StreamName,
         create: Create,
         options: WriteOptions,
-    ) -> WriteResult<Created, CreateFailure> {
+    ) -> WriteResult<Created, CreateError> {
         refuse_precondition(options.precondition)?;
         Ok(written(self.create_stream(name, create)?))
     }
@@ -420,25 +420,20 @@ impl StreamApi for Fake {
         })
     }
 
-    async fn delete(
-        &self,
-        _: &Client,
-        name: &StreamName,
-        precondition: Precondition,
-    ) -> WriteResult<(), DeleteFailure> {
+    async fn delete(&self, _: &Client, name: &StreamName, precondition: Precondition) -> WriteResult<(), DeleteError> {
         refuse_precondition(precondition)?;
         Ok(self.delete_stream(name).map(written)?)
     }
 
-    async fn trim(&self, _: &Client, _: &StreamName, _: ReadFrom, _: Precondition) -> WriteResult<Offset, TrimFailure> {
+    async fn trim(&self, _: &Client, _: &StreamName, _: ReadFrom, _: Precondition) -> WriteResult<Offset, TrimError> {
         Err(WriteError::Unmet(Unmet::Unsupported))
     }
 
-    async fn import(&self, _: &Client, _: &StreamName, _: Part) -> WriteResult<Imported, CreateFailure> {
+    async fn import(&self, _: &Client, _: &StreamName, _: Part) -> WriteResult<Imported, CreateError> {
         Err(WriteError::Unmet(Unmet::Unsupported))
     }
 
-    async fn cancel_import(&self, _: &Client, _: &StreamName, _: &str) -> Result<(), CreateFailure> {
+    async fn cancel_import(&self, _: &Client, _: &StreamName, _: &str) -> Result<(), CreateError> {
         Ok(())
     }
 
@@ -446,7 +441,7 @@ impl StreamApi for Fake {
         None
     }
 
-    async fn usage(&self, _: &Client, _: &str) -> Result<Held<PrefixUsage>, StreamFault> {
+    async fn usage(&self, _: &Client, _: &str) -> Result<Held<PrefixUsage>, Fault> {
         Ok(Held::default())
     }
 
@@ -459,7 +454,7 @@ impl StreamApi for Fake {
         _: &Client,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Described<StreamMetadata>, HeadFailure> {
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         if let Some(message) = self.before_head.lock().take() {
             let payload = Payload::single(message.into()).unwrap();
             self.entries.lock().get_mut(name.as_str()).unwrap().push(&payload);
@@ -468,19 +463,19 @@ impl StreamApi for Fake {
         *self.last_consistency.lock() = Some(consistency);
         let entries = self.entries.lock();
         match entries.get(name.as_str()) {
-            None => Err(HeadFailure::NotFound),
-            Some(entry) if entry.is_gone => Err(HeadFailure::Gone),
+            None => Err(HeadError::NotFound),
+            Some(entry) if entry.is_gone => Err(HeadError::Gone),
             Some(entry) => Ok(described(Self::metadata(entry))),
         }
     }
 
-    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
+    async fn read(&self, client: &Client, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
         // A real read takes a moment, in which other reads may start.
         tokio::task::yield_now().await;
         injected(&self.next_read)?;
         let from = *self.damaged_at.lock();
         if from.map(ReadFrom::At) == Some(read.from) {
-            return Err(StreamFault::Damaged {
+            return Err(Fault::Damaged {
                 cause: "a row".to_owned(),
                 from,
                 resume: None,
@@ -491,8 +486,8 @@ impl StreamApi for Fake {
         self.renewals.fetch_add(u64::from(read.renews), Ordering::Relaxed);
         *self.last_consistency.lock() = Some(read.consistency);
         let result = match self.entries.lock().get(name.as_str()) {
-            None => Err(ReadFailure::NotFound),
-            Some(entry) if entry.is_gone => Err(ReadFailure::Gone),
+            None => Err(ReadError::NotFound),
+            Some(entry) if entry.is_gone => Err(ReadError::Gone),
             Some(entry) => read_entry(entry, read),
         }?;
         let bytes = result.stored_bytes();
@@ -500,15 +495,15 @@ impl StreamApi for Fake {
         Ok(self.load(client, described(result).into(), read.max_bytes).await)
     }
 
-    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadFailure> {
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
         let watches = self.watches.lock().clone();
         if let Some(watches) = watches {
             watches.acquire().await.unwrap().forget();
         }
         let entries = self.entries.lock();
         match entries.get(name.as_str()) {
-            None => Err(ReadFailure::NotFound),
-            Some(entry) if entry.is_gone => Err(ReadFailure::Gone),
+            None => Err(ReadError::NotFound),
+            Some(entry) if entry.is_gone => Err(ReadError::Gone),
             Some(entry) => Ok(Box::new(Watch(entry.tail.subscribe()))),
         }
     }
@@ -519,7 +514,7 @@ impl StreamApi for Fake {
         request: ListRequest,
         filter: &ListFilter,
         consistency: Consistency,
-    ) -> Result<Held<ListPage>, StreamFault> {
+    ) -> Result<Held<ListPage>, Fault> {
         assert!(matches!(filter, ListFilter::All));
         *self.last_consistency.lock() = Some(consistency);
         injected(&self.next_list)?;
@@ -541,19 +536,19 @@ impl StreamApi for Fake {
     }
 }
 
-fn confirm(entry: &Entry, create: &Create) -> Result<Created, CreateFailure> {
+fn confirm(entry: &Entry, create: &Create) -> Result<Created, CreateError> {
     if entry.is_gone {
-        return Err(CreateFailure::NameHeld);
+        return Err(CreateError::NameHeld);
     }
     let content_type = create.content_type.clone().unwrap_or_else(|| match create.fork {
         Some(_) => entry.content_type.clone(),
         None => ContentType::octet_stream(),
     });
     if !content_type.same_media_type(&entry.content_type) {
-        return Err(CreateFailure::ConfigMismatch(Mismatch::ContentType));
+        return Err(CreateError::ConfigMismatch(Mismatch::ContentType));
     }
     if create.closed != entry.closed {
-        return Err(CreateFailure::ConfigMismatch(Mismatch::ClosedState));
+        return Err(CreateError::ConfigMismatch(Mismatch::ClosedState));
     }
     Ok(Created {
         status: CreateStreamResult::AlreadyExists,
@@ -563,7 +558,7 @@ fn confirm(entry: &Entry, create: &Create) -> Result<Created, CreateFailure> {
     })
 }
 
-fn read_entry(entry: &Entry, read: Read) -> Result<ReadResult, ReadFailure> {
+fn read_entry(entry: &Entry, read: Read) -> Result<ReadResult, ReadError> {
     let tail = entry.next_offset();
     let start = match read.from {
         ReadFrom::Start => Offset::ZERO,
@@ -571,7 +566,7 @@ fn read_entry(entry: &Entry, read: Read) -> Result<ReadResult, ReadFailure> {
         ReadFrom::At(offset) => offset,
     };
     if start > tail {
-        return Err(ReadFailure::OffsetBeyondTail);
+        return Err(ReadError::OffsetBeyondTail);
     }
     let (mut position, mut taken) = (0_u64, 0_u64);
     let mut runs = Vec::new();
@@ -583,7 +578,7 @@ fn read_entry(entry: &Entry, read: Read) -> Result<ReadResult, ReadFailure> {
         }
         let skip = usize::try_from(start.position().saturating_sub(begin)).unwrap();
         if skip > 0 && entry.content_type.is_json() && read.max_bytes != Read::TO_BOUNDARY {
-            return Err(ReadFailure::OffsetInvalid);
+            return Err(ReadError::OffsetInvalid);
         }
         let message = message.slice(skip..);
         if taken > 0 && taken + message.len() as u64 > read.max_bytes {
@@ -624,6 +619,6 @@ impl TailWatch for Watch {
 }
 
 /// An error that every operation can return.
-pub(crate) fn fault() -> StreamFault {
+pub(crate) fn fault() -> Fault {
     FaultReason::NoLeader.fault()
 }

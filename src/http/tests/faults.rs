@@ -1,26 +1,19 @@
 //! Every error of `StreamApi`, as the client sees it.
 
 use weir_protocol::reason::Mismatch;
-use weir_protocol::{
-    AppendFailure, ContentType, CreateFailure, DeleteFailure, HeadFailure, Offset, ReadFailure, StreamFault,
-};
+use weir_protocol::{AppendError, ContentType, CreateError, DeleteError, Fault, HeadError, Offset, ReadError};
 
 use crate::fake::fault;
 use crate::support::{Answer, Front, offset, path};
 
-fn faults() -> Vec<(StreamFault, u16, &'static str, &'static str)> {
+fn faults() -> Vec<(Fault, u16, &'static str, &'static str)> {
     vec![
         (fault(), 503, "unavailable", "1"),
-        (StreamFault::Overloaded, 429, "overloaded", "1"),
-        (StreamFault::OutcomeUnknown, 503, "outcome-unknown", "1"),
-        (StreamFault::TooLarge, 413, "body-too-large", ""),
-        (StreamFault::StorageFull, 507, "storage-full", ""),
-        (
-            StreamFault::Storage("/dev/secret broke".to_owned()),
-            500,
-            "internal",
-            "",
-        ),
+        (Fault::Overloaded, 429, "overloaded", "1"),
+        (Fault::OutcomeUnknown, 503, "outcome-unknown", "1"),
+        (Fault::TooLarge, 413, "body-too-large", ""),
+        (Fault::StorageFull, 507, "storage-full", ""),
+        (Fault::Storage("/dev/secret broke".to_owned()), 500, "internal", ""),
     ]
 }
 
@@ -72,20 +65,16 @@ async fn create_errors_map_to_problems() {
     let front = Front::new();
     let json = ContentType::parse("application/json").unwrap();
     for (error, status, code) in [
-        (CreateFailure::ConfigMismatch(Mismatch::Lifetime), 409, "stream-exists"),
-        (CreateFailure::NameHeld, 409, "name-held"),
-        (CreateFailure::SourceNotFound, 404, "fork-source-not-found"),
-        (CreateFailure::SourceGone, 409, "fork-source-gone"),
-        (
-            CreateFailure::SourceTypeMismatch(json),
-            409,
-            "fork-content-type-mismatch",
-        ),
-        (CreateFailure::ForkOffsetBeyondTail, 400, "fork-offset-beyond-tail"),
-        (CreateFailure::ForkOffsetInvalid, 400, "fork-offset-invalid"),
-        (CreateFailure::ForkSubOffsetOvershoot, 400, "fork-sub-offset-overshoot"),
-        (CreateFailure::ForkTooDeep, 409, "fork-too-deep"),
-        (CreateFailure::TooLong, 409, "stream-full"),
+        (CreateError::ConfigMismatch(Mismatch::Lifetime), 409, "stream-exists"),
+        (CreateError::NameHeld, 409, "name-held"),
+        (CreateError::SourceNotFound, 404, "fork-source-not-found"),
+        (CreateError::SourceGone, 409, "fork-source-gone"),
+        (CreateError::SourceTypeMismatch(json), 409, "fork-content-type-mismatch"),
+        (CreateError::ForkOffsetBeyondTail, 400, "fork-offset-beyond-tail"),
+        (CreateError::ForkOffsetInvalid, 400, "fork-offset-invalid"),
+        (CreateError::ForkSubOffsetOvershoot, 400, "fork-sub-offset-overshoot"),
+        (CreateError::ForkTooDeep, 409, "fork-too-deep"),
+        (CreateError::TooLong, 409, "stream-full"),
     ] {
         *front.fake.next_create.lock() = Some(error);
         front.send("PUT", &path("s"), &[], "").await.is_problem(status, code);
@@ -95,18 +84,18 @@ async fn create_errors_map_to_problems() {
 #[tokio::test]
 async fn append_errors_map_to_problems() {
     let front = Front::new();
-    let closed = AppendFailure::Closed {
+    let closed = AppendError::Closed {
         next_offset: Offset::new(7).unwrap(),
     };
-    let gap = AppendFailure::SequenceGap {
+    let gap = AppendError::SequenceGap {
         expected: 3,
         received: 5,
     };
     let seven = offset(7);
-    type Row<'a> = (AppendFailure, u16, &'a str, &'a [(&'a str, &'a str)]);
+    type Row<'a> = (AppendError, u16, &'a str, &'a [(&'a str, &'a str)]);
     let rows: [Row<'_>; 9] = [
-        (AppendFailure::NotFound, 404, "stream-not-found", &[]),
-        (AppendFailure::Gone, 410, "stream-gone", &[]),
+        (AppendError::NotFound, 404, "stream-not-found", &[]),
+        (AppendError::Gone, 410, "stream-gone", &[]),
         (
             closed,
             409,
@@ -114,14 +103,14 @@ async fn append_errors_map_to_problems() {
             &[("stream-closed", "true"), ("stream-next-offset", &seven)],
         ),
         (
-            AppendFailure::ContentTypeMismatch(ContentType::octet_stream()),
+            AppendError::ContentTypeMismatch(ContentType::octet_stream()),
             409,
             "content-type-mismatch",
             &[],
         ),
-        (AppendFailure::StreamSeqRegression, 409, "stream-seq-regression", &[]),
+        (AppendError::StreamSeqRegression, 409, "stream-seq-regression", &[]),
         (
-            AppendFailure::EpochFenced { current_epoch: 9 },
+            AppendError::EpochFenced { current_epoch: 9 },
             403,
             "producer-fenced",
             &[("producer-epoch", "9")],
@@ -132,8 +121,8 @@ async fn append_errors_map_to_problems() {
             "producer-gap",
             &[("producer-expected-seq", "3"), ("producer-received-seq", "5")],
         ),
-        (AppendFailure::EpochMustStartAtZero, 400, "producer-epoch-start", &[]),
-        (AppendFailure::TooLong, 409, "stream-full", &[]),
+        (AppendError::EpochMustStartAtZero, 400, "producer-epoch-start", &[]),
+        (AppendError::TooLong, 409, "stream-full", &[]),
     ];
     for (error, status, code, headers) in rows {
         *front.fake.next_append.lock() = Some(error);
@@ -150,27 +139,27 @@ async fn append_errors_map_to_problems() {
 async fn read_head_and_delete_errors_map_to_problems() {
     let front = Front::new();
     for (error, status, code) in [
-        (ReadFailure::NotFound, 404, "stream-not-found"),
-        (ReadFailure::Gone, 410, "stream-gone"),
-        (ReadFailure::OffsetBeyondTail, 400, "offset-beyond-tail"),
-        (ReadFailure::OffsetInvalid, 400, "invalid-offset"),
+        (ReadError::NotFound, 404, "stream-not-found"),
+        (ReadError::Gone, 410, "stream-gone"),
+        (ReadError::OffsetBeyondTail, 400, "offset-beyond-tail"),
+        (ReadError::OffsetInvalid, 400, "invalid-offset"),
     ] {
         *front.fake.next_read.lock() = Some(error);
         front.get(&path("s")).await.is_problem(status, code);
     }
-    for (error, status) in [(HeadFailure::NotFound, 404), (HeadFailure::Gone, 410)] {
+    for (error, status) in [(HeadError::NotFound, 404), (HeadError::Gone, 410)] {
         *front.fake.next_head.lock() = Some(error);
         let response = front.send("HEAD", &path("s"), &[], "").await;
         assert_eq!((response.status.as_u16(), response.body.len()), (status, 0));
     }
     for (error, status, code) in [
-        (DeleteFailure::NotFound, 404, "stream-not-found"),
-        (DeleteFailure::Gone, 410, "stream-gone"),
+        (DeleteError::NotFound, 404, "stream-not-found"),
+        (DeleteError::Gone, 410, "stream-gone"),
     ] {
         *front.fake.next_delete.lock() = Some(error);
         front.send("DELETE", &path("s"), &[], "").await.is_problem(status, code);
     }
-    *front.fake.next_list.lock() = Some(StreamFault::Overloaded);
+    *front.fake.next_list.lock() = Some(Fault::Overloaded);
     front.get("/v1/streams").await.is_problem(429, "overloaded");
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weir_http::{CacheControl, Settings};
-use weir_protocol::HeadFailure;
+use weir_protocol::HeadError;
 
 use crate::support::{Answer, Front, offset, path};
 
@@ -84,7 +84,7 @@ async fn expiry_during_wait_is_reported_after_timeout() {
     let front = Front::new();
     front.create("s", "text/plain", "old").await;
     // A replica that lags may miss a renewal.
-    *front.fake.next_head.lock() = Some(HeadFailure::NotFound);
+    *front.fake.next_head.lock() = Some(HeadError::NotFound);
     assert_eq!(front.get(&poll("s", "now")).await.status, 204);
     let target = poll("s", "now");
     let end = async { front.fake.end_silently("s") };

@@ -1,14 +1,14 @@
 use proptest::prelude::*;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{AppendFailure, CreateFailure, DeleteFailure, HeadFailure, ReadFailure, StreamFault, TrimFailure};
+use weir_protocol::{AppendError, CreateError, DeleteError, Fault, HeadError, ReadError, TrimError};
 
-fn faults() -> impl Strategy<Value = StreamFault> {
+fn faults() -> impl Strategy<Value = Fault> {
     prop_oneof![
-        prop::sample::select(FaultReason::ALL).prop_map(StreamFault::Unavailable),
-        Just(StreamFault::Overloaded),
-        Just(StreamFault::OutcomeUnknown),
-        Just(StreamFault::StorageFull),
-        "\\PC{0,20}".prop_map(StreamFault::Storage),
+        prop::sample::select(FaultReason::ALL).prop_map(Fault::Unavailable),
+        Just(Fault::Overloaded),
+        Just(Fault::OutcomeUnknown),
+        Just(Fault::StorageFull),
+        "\\PC{0,20}".prop_map(Fault::Storage),
     ]
 }
 
@@ -17,19 +17,19 @@ proptest! {
     #[test]
     fn fault_has_same_text_in_every_error(fault in faults()) {
         let texts = [
-            CreateFailure::from(fault.clone()).to_string(),
-            AppendFailure::from(fault.clone()).to_string(),
-            DeleteFailure::from(fault.clone()).to_string(),
-            HeadFailure::from(fault.clone()).to_string(),
-            ReadFailure::from(fault.clone()).to_string(),
-            TrimFailure::from(fault.clone()).to_string(),
+            CreateError::from(fault.clone()).to_string(),
+            AppendError::from(fault.clone()).to_string(),
+            DeleteError::from(fault.clone()).to_string(),
+            HeadError::from(fault.clone()).to_string(),
+            ReadError::from(fault.clone()).to_string(),
+            TrimError::from(fault.clone()).to_string(),
         ];
         prop_assert!(texts.iter().all(|text| *text == fault.to_string()), "{:?}", texts);
     }
 
     #[test]
     fn sequence_gap_names_both_numbers(expected in any::<u64>(), received in any::<u64>()) {
-        let text = AppendFailure::SequenceGap { expected, received }.to_string();
+        let text = AppendError::SequenceGap { expected, received }.to_string();
         prop_assert_eq!(text, format!("expected Producer-Seq {expected}, received {received}"));
     }
 }

@@ -10,7 +10,7 @@ use axum::response::Response;
 use weir_admin_api::Permission;
 use weir_auth::{Credentials, Login, Principal, Right};
 use weir_http::{Challenge, bearer_token, note_login};
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 
 use super::problem::{Code, Problem};
 use super::{Phase, Readiness, routing};
@@ -61,10 +61,10 @@ pub(super) async fn check(
     Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
-fn out_of_sync(fault: StreamFault) -> Problem {
+fn out_of_sync(fault: Fault) -> Problem {
     let reason = match fault {
         // The problem's title says the rest.
-        StreamFault::Unavailable(reason) => reason.to_string(),
+        Fault::Unavailable(reason) => reason.to_string(),
         other => other.to_string(),
     };
     Problem::new(

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::broadcast;
-use weir_protocol::failure::Lack;
+use weir_protocol::error::Lack;
 use weir_protocol::{
-    Described, HasFault, HeadFailure, ListPage, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamFault,
-    StreamMetadata, StreamName,
+    AsFault, Described, Fault, HeadError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata,
+    StreamName,
 };
 
 use crate::contract::{Maintenance, Queries, Replication, Storage};
@@ -42,18 +42,18 @@ pub trait Backend: Maintenance + Send + Sync + 'static {
 
     /// As [`Self::view`], for a client's read. A replica also checks that it owns the stream, and records damage.
     #[doc(hidden)]
-    fn serve<T, E: HasFault>(
+    fn serve<T, E: AsFault>(
         &self,
         _stream: Option<&StreamName>,
         read: impl FnOnce(&dyn View) -> Result<T, E>,
     ) -> Result<T, E> {
-        self.view(|view| Ok(read(view))).map_err(StreamFault::from)?
+        self.view(|view| Ok(read(view))).map_err(Fault::from)?
     }
 
     /// See [`Storage::subscribe`].
     #[doc(hidden)]
-    fn subscribe_to(&self, _name: &StreamName, _now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault> {
-        Err(StreamFault::Unsupported(Lack::Notifications))
+    fn subscribe_to(&self, _name: &StreamName, _now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
+        Err(Fault::Unsupported(Lack::Notifications))
     }
 
     /// See [`Queries::streams_in_memory_bytes`].
@@ -85,16 +85,16 @@ impl<B: Backend> Storage for B {
         self.commit(batch)
     }
 
-    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadFailure> {
+    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError> {
         self.serve(Some(name), |view| rules::head(view, name, now))
     }
 
-    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, StreamFault> {
+    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, Fault> {
         let ownership = self.ownership();
         self.serve(None, |view| rules::list(view, &ownership, request, now))
     }
 
-    fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault> {
+    fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
         self.subscribe_to(name, now)
     }
 }
@@ -107,7 +107,7 @@ impl<B: Backend> Queries for B {
         max_bytes: u64,
         now: Moment,
         blocks: &Blocks,
-    ) -> Result<Described<ReadResult>, ReadFailure> {
+    ) -> Result<Described<ReadResult>, ReadError> {
         self.serve(Some(name), |view| {
             blocks.separate_loss(rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now))
         })?

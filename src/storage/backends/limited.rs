@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::broadcast;
-use weir_protocol::{StreamFault, StreamName};
+use weir_protocol::{Fault, StreamName};
 
 use super::Backend;
 use super::wrapper::wrap_backend;
@@ -54,7 +54,7 @@ wrap_backend!(Limited {
         Ok(applied)
     }
 
-    fn subscribe_to(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault> {
+    fn subscribe_to(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
         self.backend.subscribe_to(name, now)
     }
 });

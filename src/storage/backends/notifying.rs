@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::broadcast;
-use weir_protocol::{StreamFault, StreamName, TailEvent};
+use weir_protocol::{Fault, StreamName, TailEvent};
 
 use super::Backend;
 use super::wrapper::wrap_backend;
@@ -34,7 +34,7 @@ impl<B: Backend> Notifying<B> {
     }
 
     /// See [`Storage::subscribe`](crate::contract::Storage::subscribe).
-    pub fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault> {
+    pub fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
         let mut senders = self.senders();
         if !self.exists(name, now)? {
             return Ok(None);
@@ -67,7 +67,7 @@ wrap_backend!(Notifying {
         Ok(applied)
     }
 
-    fn subscribe_to(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault> {
+    fn subscribe_to(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault> {
         self.subscribe(name, now)
     }
 });

@@ -23,7 +23,7 @@ macro_rules! wrap_backend {
                 self.backend.committed_ownership()
             }
 
-            fn serve<T, E: weir_protocol::HasFault>(
+            fn serve<T, E: weir_protocol::AsFault>(
                 &self,
                 stream: Option<&StreamName>,
                 read: impl FnOnce(&dyn super::View) -> Result<T, E>,

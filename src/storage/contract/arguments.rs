@@ -1,9 +1,7 @@
 //! What the creates and appends of [`Storage`](super::Storage) take.
 
 use weir_protocol::validity::InvalidWrite;
-use weir_protocol::{
-    Append, ContentType, Create, ForkRequest, Lifetime, Payload, ProducerHeaders, StreamFault, StreamSeq,
-};
+use weir_protocol::{Append, ContentType, Create, Fault, ForkRequest, Lifetime, Payload, ProducerHeaders, StreamSeq};
 
 /// What a stream is created with. With the default, a fork has its source's type and lifetime.
 #[derive(Debug, Clone, Default)]
@@ -65,15 +63,12 @@ impl Messages {
     }
 
     /// As [`Self::new`], from the bytes of each message. Fails if one is empty, or has 4 GiB or more.
-    pub fn of(
-        content_type: ContentType,
-        messages: impl IntoIterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<Self, StreamFault> {
+    pub fn of(content_type: ContentType, messages: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Result<Self, Fault> {
         let mut bytes = Vec::new();
         let mut lengths = Vec::new();
         for message in messages {
             let message = message.as_ref();
-            lengths.push(u32::try_from(message.len()).map_err(|_| StreamFault::TooLarge)?);
+            lengths.push(u32::try_from(message.len()).map_err(|_| Fault::TooLarge)?);
             bytes.extend_from_slice(message);
         }
         let payload = Payload::from_parts(bytes.into(), lengths.into_iter().collect());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use weir_protocol::{Described, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamName};
+use weir_protocol::{Described, ListRequest, ReadError, ReadFrom, ReadResult, StreamName};
 
 use super::Replication;
 use crate::types::entry::{Entry, KeyRange};
@@ -25,7 +25,7 @@ pub trait Queries {
         max_bytes: u64,
         now: Moment,
         blocks: &Blocks,
-    ) -> Result<Described<ReadResult>, ReadFailure>;
+    ) -> Result<Described<ReadResult>, ReadError>;
 
     /// Adds up one page of the streams below a prefix.
     fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError>;

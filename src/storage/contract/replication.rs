@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use weir_protocol::{Described, HeadFailure, Offset, ReadFailure, ReadFrom, ReadResult, StreamMetadata, StreamName};
+use weir_protocol::{Described, HeadError, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName};
 
 use super::{Export, Storage};
 use crate::types::command::Command;
@@ -83,14 +83,13 @@ impl dyn Replication + '_ {
 
 /// Forks between groups.
 pub trait RemoteForks {
-    /// Describes a stream whose read failed with [`ReadFailure::Elsewhere`]: it begins in a part that it inherited from
+    /// Describes a stream whose read failed with [`ReadError::Elsewhere`]: it begins in a part that it inherited from
     /// another group. Fails for a stream without such a part.
-    fn inherited(&self, name: &StreamName, now: Moment) -> Result<Described<Inherited>, ReadFailure>;
+    fn inherited(&self, name: &StreamName, now: Moment) -> Result<Described<Inherited>, ReadError>;
 
     /// Reads what a fork in another group inherited from this store, from `from` up to [`RemoteRange::until`]. Works like
     /// [`Queries::read_tiered`](super::Queries::read_tiered), but also on tombstones.
-    fn fetch(&self, range: &RemoteRange, from: Offset, max_bytes: u64, blocks: &Blocks)
-    -> Result<Fetched, ReadFailure>;
+    fn fetch(&self, range: &RemoteRange, from: Offset, max_bytes: u64, blocks: &Blocks) -> Result<Fetched, ReadError>;
 
     /// Up to `limit` pending releases, which other groups must receive.
     fn outbox(&self, limit: usize) -> Result<Vec<Reference>, StorageError>;
@@ -108,10 +107,10 @@ pub trait Caches {
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Option<Result<Described<ReadResult>, ReadFailure>>;
+    ) -> Option<Result<Described<ReadResult>, ReadError>>;
 
     /// As [`Storage::head`]. Returns `None` unless it needs only memory.
-    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Described<StreamMetadata>, HeadFailure>>;
+    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Described<StreamMetadata>, HeadError>>;
 
     /// The size of the open file's page cache.
     fn cache_bytes(&self) -> usize;

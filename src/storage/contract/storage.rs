@@ -3,9 +3,9 @@
 use tokio::sync::broadcast;
 
 use weir_protocol::{
-    Append, AppendFailure, Appended, CreateFailure, Created, DeleteFailure, Described, ForkRequest, HeadFailure,
-    ListPage, ListRequest, Offset, Payload, ProducerHeaders, ReadFailure, ReadFrom, ReadResult, StreamFault,
-    StreamMetadata, StreamName,
+    Append, AppendError, Appended, CreateError, Created, DeleteError, Described, Fault, ForkRequest, HeadError,
+    ListPage, ListRequest, Offset, Payload, ProducerHeaders, ReadError, ReadFrom, ReadResult, StreamMetadata,
+    StreamName,
 };
 
 use super::{Maintenance, Messages, Queries, StreamConfig, writes};
@@ -25,7 +25,7 @@ use crate::types::tier::Blocks;
 /// - From its deadline on, an expired stream behaves as if it did not exist.
 /// - A deleted stream with forks is kept as a tombstone until its last fork is removed.
 ///
-/// A write that the server would refuse as malformed fails with [`StreamFault::Unsupported`], whose text says why, and changes nothing.
+/// A write that the server would refuse as malformed fails with [`Fault::Unsupported`], whose text says why, and changes nothing.
 ///
 /// Methods are synchronous and may block on the disk. Threads can share a store. Time is always an argument, usually [`Moment::now`].
 /// Each write but
@@ -36,7 +36,7 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
     fn apply(&self, batch: Batch) -> Result<Applied, StorageError>;
 
     /// Creates a stream, or confirms that it exists with this configuration.
-    fn create_stream(&self, name: &StreamName, config: StreamConfig, at: Moment) -> Result<Created, CreateFailure> {
+    fn create_stream(&self, name: &StreamName, config: StreamConfig, at: Moment) -> Result<Created, CreateError> {
         self.create_stream_with_data(name, config, Payload::empty(), at)
     }
 
@@ -47,7 +47,7 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         config: StreamConfig,
         data: Payload,
         at: Moment,
-    ) -> Result<Created, CreateFailure> {
+    ) -> Result<Created, CreateError> {
         writes::create(self, name, config.into_create(data, None), at)
     }
 
@@ -59,19 +59,19 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         source: ForkRequest,
         config: StreamConfig,
         at: Moment,
-    ) -> Result<Created, CreateFailure> {
+    ) -> Result<Created, CreateError> {
         writes::create(self, name, config.into_create(Payload::empty(), Some(source)), at)
     }
 
     /// Appends a message. Returns the offset at which it begins.
-    fn append(&self, name: &StreamName, message: Messages, at: Moment) -> Result<Offset, AppendFailure> {
+    fn append(&self, name: &StreamName, message: Messages, at: Moment) -> Result<Offset, AppendError> {
         let (appended, bytes) = writes::append(self, name, message.into_append(None), at)?;
         let end = appended.next_offset;
         Ok(Offset::new(end.position().saturating_sub(bytes)).unwrap_or(end))
     }
 
     /// Appends all messages or none. Returns the offset after them.
-    fn batch_append(&self, name: &StreamName, messages: Messages, at: Moment) -> Result<Offset, AppendFailure> {
+    fn batch_append(&self, name: &StreamName, messages: Messages, at: Moment) -> Result<Offset, AppendError> {
         let (appended, _) = writes::append(self, name, messages.into_append(None), at)?;
         Ok(appended.next_offset)
     }
@@ -83,17 +83,17 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         messages: Messages,
         producer: ProducerHeaders,
         at: Moment,
-    ) -> Result<Appended, AppendFailure> {
+    ) -> Result<Appended, AppendError> {
         Ok(writes::append(self, name, messages.into_append(Some(producer)), at)?.0)
     }
 
     /// Closes a stream. Closing a closed stream changes nothing.
-    fn close_stream(&self, name: &StreamName, at: Moment) -> Result<(), AppendFailure> {
+    fn close_stream(&self, name: &StreamName, at: Moment) -> Result<(), AppendError> {
         writes::append(self, name, Append::close(), at).map(drop)
     }
 
     /// Deletes a stream, and frees its space for later writes. With forks, that happens when the last of them is removed.
-    fn delete(&self, name: &StreamName, at: Moment) -> Result<(), DeleteFailure> {
+    fn delete(&self, name: &StreamName, at: Moment) -> Result<(), DeleteError> {
         writes::delete(self, name, at)
     }
 
@@ -111,7 +111,7 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Result<Described<ReadResult>, ReadFailure> {
+    ) -> Result<Described<ReadResult>, ReadError> {
         // To the rules, 0 means a read that may begin inside a message.
         let mut read = self.read_tiered(name, from, max_bytes.max(1), now, &Blocks::default())?;
         if read.ttl_deadline.is_some() {
@@ -121,12 +121,12 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
     }
 
     /// Returns a stream's metadata.
-    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadFailure>;
+    fn head(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError>;
 
     /// Whether a stream exists.
-    fn exists(&self, name: &StreamName, now: Moment) -> Result<bool, StreamFault> {
+    fn exists(&self, name: &StreamName, now: Moment) -> Result<bool, Fault> {
         match self.head(name, now) {
-            Err(HeadFailure::Fault(fault)) => Err(fault),
+            Err(HeadError::Fault(fault)) => Err(fault),
             head => Ok(head.is_ok()),
         }
     }
@@ -135,8 +135,8 @@ pub trait Storage: Queries + Maintenance + Send + Sync {
     /// does not exist. Subscribe before you read, so that you miss nothing. A slow receiver gets
     /// [`RecvError::Lagged`](broadcast::error::RecvError), which also means that there is something to read. It fails on a backend that is not wrapped in
     /// [`Notifying`](crate::backends::Notifying).
-    fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, StreamFault>;
+    fn subscribe(&self, name: &StreamName, now: Moment) -> Result<Option<broadcast::Receiver<()>>, Fault>;
 
     /// One page of the streams, ordered by name.
-    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, StreamFault>;
+    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, Fault>;
 }

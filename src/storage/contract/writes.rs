@@ -5,8 +5,8 @@
 
 use weir_protocol::validity::{InvalidWrite, framed, prior_failure};
 use weir_protocol::{
-    Append, AppendFailure, Appended, Create, CreateFailure, CreateStreamResult, Created, DeleteFailure, HeadFailure,
-    Lifetime, StreamFault, StreamName, Timestamp, WriteResult,
+    Append, AppendError, Appended, Create, CreateError, CreateStreamResult, Created, DeleteError, Fault, HeadError,
+    Lifetime, StreamName, Timestamp, WriteResult,
 };
 
 use super::Storage;
@@ -26,16 +26,16 @@ pub(super) fn create(
     name: &StreamName,
     mut create: Create,
     at: Moment,
-) -> Result<Created, CreateFailure> {
-    create.check().map_err(StreamFault::from)?;
-    create.payload = framed(create.content_type.as_ref(), &create.payload).map_err(StreamFault::from)?;
+) -> Result<Created, CreateError> {
+    create.check().map_err(Fault::from)?;
+    create.payload = framed(create.content_type.as_ref(), &create.payload).map_err(Fault::from)?;
     let is_past = matches!(create.lifetime, Lifetime::ExpiresAt(deadline) if deadline <= at.settled);
-    let is_blocked = |result: &Result<Created, CreateFailure>| match result {
+    let is_blocked = |result: &Result<Created, CreateError>| match result {
         // The rules confirm an expired stream with the same deadline, as they allow for a wrong clock.
         Ok(created) => is_past && created.status == CreateStreamResult::AlreadyExists,
-        Err(CreateFailure::ConfigMismatch(_)) => is_past,
-        Err(CreateFailure::NameHeld) => true,
-        Err(CreateFailure::Fault(fault)) => is_full(fault),
+        Err(CreateError::ConfigMismatch(_)) => is_past,
+        Err(CreateError::NameHeld) => true,
+        Err(CreateError::Fault(fault)) => is_full(fault),
         Err(_) => false,
     };
     let created = write_or_sweep(storage, command::Create::new(name.clone(), create), at, is_blocked)?;
@@ -50,18 +50,18 @@ pub(super) fn append(
     name: &StreamName,
     mut append: Append,
     at: Moment,
-) -> Result<(Appended, u64), AppendFailure> {
+) -> Result<(Appended, u64), AppendError> {
     if let Some(producer) = &append.producer {
         producer
             .check()
-            .map_err(|error| StreamFault::from(InvalidWrite::Producer(error)))?;
+            .map_err(|error| Fault::from(InvalidWrite::Producer(error)))?;
     }
     let payload = append
         .check_content()
         .and_then(|()| framed(append.content_type.as_ref(), &append.payload));
     append.payload = payload.map_err(|invalid| preferred_error(storage, name, &append, invalid, at))?;
     let bytes = append.payload.stored_bytes();
-    let is_blocked = |result: &_| matches!(result, Err(AppendFailure::Fault(fault)) if is_full(fault));
+    let is_blocked = |result: &_| matches!(result, Err(AppendError::Fault(fault)) if is_full(fault));
     let appended = write_or_sweep(storage, command::Append::new(name.clone(), append), at, is_blocked);
     Ok((appended?, bytes))
 }
@@ -73,17 +73,17 @@ fn preferred_error(
     append: &Append,
     invalid: InvalidWrite,
     at: Moment,
-) -> AppendFailure {
+) -> AppendError {
     let prior = match storage.head(name, at) {
         Ok(stream) => prior_failure(&stream, append.content_type.as_ref()),
-        Err(HeadFailure::NotFound) => Some(AppendFailure::NotFound),
-        Err(HeadFailure::Gone) => Some(AppendFailure::Gone),
-        Err(HeadFailure::Fault(fault)) => Some(fault.into()),
+        Err(HeadError::NotFound) => Some(AppendError::NotFound),
+        Err(HeadError::Gone) => Some(AppendError::Gone),
+        Err(HeadError::Fault(fault)) => Some(fault.into()),
     };
-    prior.unwrap_or_else(|| StreamFault::from(invalid).into())
+    prior.unwrap_or_else(|| Fault::from(invalid).into())
 }
 
-pub(super) fn delete(storage: &(impl Storage + ?Sized), name: &StreamName, at: Moment) -> Result<(), DeleteFailure> {
+pub(super) fn delete(storage: &(impl Storage + ?Sized), name: &StreamName, at: Moment) -> Result<(), DeleteError> {
     write(storage, command::Delete::new(name.clone()), at)?;
     free_space(storage);
     Ok(())
@@ -122,7 +122,7 @@ pub(super) fn expire(storage: &(impl Storage + ?Sized), cutoff: Moment, at: Mome
 
 /// Repeats a write after a sweep, if expired streams may have blocked it by keeping a name or space. No other write sweeps, as a
 /// sweep at a wrong time removes other streams too.
-fn write_or_sweep<T, E: From<StreamFault>>(
+fn write_or_sweep<T, E: From<Fault>>(
     storage: &(impl Storage + ?Sized),
     operation: impl Clone + Operation<Output = WriteResult<T, E>>,
     at: Moment,
@@ -163,15 +163,15 @@ fn expire_in_steps(step: impl Fn(usize) -> Result<Expired, StorageError>) -> Res
     }
 }
 
-fn is_full(fault: &StreamFault) -> bool {
-    matches!(fault, StreamFault::QuotaExceeded { .. } | StreamFault::StorageFull)
+fn is_full(fault: &Fault) -> bool {
+    matches!(fault, Fault::QuotaExceeded { .. } | Fault::StorageFull)
 }
 
-fn write<T, E: From<StreamFault>, O>(storage: &(impl Storage + ?Sized), operation: O, at: Moment) -> Result<T, E>
+fn write<T, E: From<Fault>, O>(storage: &(impl Storage + ?Sized), operation: O, at: Moment) -> Result<T, E>
 where
     O: Operation<Output = WriteResult<T, E>>,
 {
-    let reply = apply(storage, operation, at).map_err(StreamFault::from);
+    let reply = apply(storage, operation, at).map_err(Fault::from);
     Ok(O::output(reply).map_err(unconditional)?.result)
 }
 

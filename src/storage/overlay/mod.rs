@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use weir_protocol::invariant::Violation;
 use weir_protocol::producer::ProducerState;
-use weir_protocol::{Feature, Payload, StreamFault, StreamName, TailEvent, Timestamp};
+use weir_protocol::{Fault, Feature, Payload, StreamName, TailEvent, Timestamp};
 
 use crate::types::command::Change;
 use crate::types::damage::continue_if;
@@ -193,7 +193,7 @@ impl<'a> Overlay<'a> {
     }
 
     /// Fails if the store's limits keep a stream from growing. The batch must have loaded it, unless it is new.
-    pub(crate) fn check_room(&self, name: &StreamName, added_bytes: u64) -> Result<(), StreamFault> {
+    pub(crate) fn check_room(&self, name: &StreamName, added_bytes: u64) -> Result<(), Fault> {
         self.room
             .map_or(Ok(()), |room| room.check(name, self.stored_bytes(name), added_bytes))
     }

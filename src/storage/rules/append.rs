@@ -5,7 +5,7 @@ use weir_protocol::invariant::APPLIED_ONCE;
 use weir_protocol::producer::{self, ProducerCheck, ProducerState};
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{
-    Append, AppendFailure, Appended, ContentType, Feature, ProducerAck, ProducerHeaders, StreamName, TailEvent,
+    Append, AppendError, Appended, ContentType, Feature, ProducerAck, ProducerHeaders, StreamName, TailEvent,
 };
 
 use crate::features::retention;
@@ -20,7 +20,7 @@ pub(super) fn apply(
     overlay: &mut Overlay<'_>,
     command: command::Append,
     at: Moment,
-) -> Result<WriteReply<Appended, AppendFailure>, Stop<Refusal>> {
+) -> Result<WriteReply<Appended, AppendError>, Stop<Refusal>> {
     let name = &command.name;
     let stored = import::load_for_writer(overlay, name, at)?;
     let stored = stored.as_deref();
@@ -41,11 +41,11 @@ fn append(
     record: Option<&StreamRecord>,
     append: Append,
     at: Moment,
-) -> Result<Appended, Stop<AppendFailure>> {
+) -> Result<Appended, Stop<AppendError>> {
     let record = record.filter(|record| !record.is_expired(at));
-    let mut record = record.ok_or(Stop::Refused(AppendFailure::NotFound))?.clone();
+    let mut record = record.ok_or(Stop::Refused(AppendError::NotFound))?.clone();
     if record.state == State::Deleted {
-        return Err(Stop::Refused(AppendFailure::Gone));
+        return Err(Stop::Refused(AppendError::Gone));
     }
     if record.import.is_some() {
         // The stream must not expire while its writer waits.
@@ -82,7 +82,7 @@ fn append(
             .as_deref()
             .is_some_and(|last| seq.as_str() <= last)
         {
-            return Err(Stop::Refused(AppendFailure::StreamSeqRegression));
+            return Err(Stop::Refused(AppendError::StreamSeqRegression));
         }
         record.last_stream_seq = Some(seq.as_str().to_owned());
     }
@@ -91,7 +91,7 @@ fn append(
     let start = Breach::AppendAtBase.instead(record.tail, || record.base);
     record.tail = start
         .checked_add(append.payload.stored_bytes())
-        .ok_or(Stop::Refused(AppendFailure::TooLong))?;
+        .ok_or(Stop::Refused(AppendError::TooLong))?;
     record.message_count = record
         .message_count
         .saturating_add(append.payload.lengths().len() as u64);
@@ -180,8 +180,8 @@ fn unchanged(
 
 /// On a closed stream, a repetition of the closing write succeeds, and so does a plain close. Producer id, epoch and
 /// sequence number alone identify the repetition (protocol section 5.2.1).
-fn repeated_close(record: &StreamRecord, append: &Append) -> Result<Option<ProducerAck>, AppendFailure> {
-    let closed = AppendFailure::Closed {
+fn repeated_close(record: &StreamRecord, append: &Append) -> Result<Option<ProducerAck>, AppendError> {
+    let closed = AppendError::Closed {
         next_offset: record.tail,
     };
     match &append.producer {
@@ -198,11 +198,11 @@ fn repeated_close(record: &StreamRecord, append: &Append) -> Result<Option<Produ
     }
 }
 
-fn check_content_type(record: &StreamRecord, given: Option<&ContentType>) -> Result<(), AppendFailure> {
+fn check_content_type(record: &StreamRecord, given: Option<&ContentType>) -> Result<(), AppendError> {
     if given.is_some_and(|given| given.same_media_type(&record.content_type)) {
         Ok(())
     } else {
-        Err(AppendFailure::ContentTypeMismatch(record.content_type.clone()))
+        Err(AppendError::ContentTypeMismatch(record.content_type.clone()))
     }
 }
 
@@ -211,13 +211,13 @@ enum ProducerDecision {
     Repeated(ProducerAck),
 }
 
-fn check_producer(state: Option<ProducerState>, headers: &ProducerHeaders) -> Result<ProducerDecision, AppendFailure> {
+fn check_producer(state: Option<ProducerState>, headers: &ProducerHeaders) -> Result<ProducerDecision, AppendError> {
     match producer::check(state, headers.epoch, headers.seq) {
         ProducerCheck::Accept(state) => Ok(ProducerDecision::Accepted(state)),
         ProducerCheck::Duplicate(state) => Ok(ProducerDecision::Repeated(ack(state, true))),
-        ProducerCheck::Fenced { current_epoch } => Err(AppendFailure::EpochFenced { current_epoch }),
-        ProducerCheck::Gap { expected, received } => Err(AppendFailure::SequenceGap { expected, received }),
-        ProducerCheck::EpochMustStartAtZero => Err(AppendFailure::EpochMustStartAtZero),
+        ProducerCheck::Fenced { current_epoch } => Err(AppendError::EpochFenced { current_epoch }),
+        ProducerCheck::Gap { expected, received } => Err(AppendError::SequenceGap { expected, received }),
+        ProducerCheck::EpochMustStartAtZero => Err(AppendError::EpochMustStartAtZero),
     }
 }
 

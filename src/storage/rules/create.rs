@@ -3,8 +3,8 @@
 use weir_protocol::reason::{FaultReason, Mismatch};
 
 use weir_protocol::{
-    ContentType, Create, CreateFailure, CreateStreamResult, Created, Feature, Lifetime, Offset, Precondition,
-    StreamName, TailEvent, Unmet, Window,
+    ContentType, Create, CreateError, CreateStreamResult, Created, Feature, Lifetime, Offset, Precondition, StreamName,
+    TailEvent, Unmet, Window,
 };
 
 use crate::features::retention;
@@ -22,14 +22,14 @@ pub(super) fn apply(
     overlay: &mut Overlay<'_>,
     command: command::Create,
     at: Moment,
-) -> Result<WriteReply<Created, CreateFailure>, Stop<Refusal>> {
+) -> Result<WriteReply<Created, CreateError>, Stop<Refusal>> {
     let name = &command.name;
     let before = overlay.load_shared(name)?;
     let existing = before.as_deref().filter(|record| record.is_visible(at));
     if let Some(seconds) = command.writer_timeout
         && existing.is_some_and(|record| record.writer.is_none_or(|writer| writer.seconds != seconds))
     {
-        return Ok(Target::Unchecked.reply(Err(CreateFailure::ConfigMismatch(Mismatch::WriterTimeout))));
+        return Ok(Target::Unchecked.reply(Err(CreateError::ConfigMismatch(Mismatch::WriterTimeout))));
     }
     let mut target = precondition::check(overlay, command.precondition, existing, None, at)?;
     if existing.is_none() && command.precondition.unwrap_or_default() != Precondition::default() {
@@ -59,7 +59,7 @@ pub(super) fn apply(
     Ok(target.reply(result))
 }
 
-fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> Result<Created, Stop<CreateFailure>> {
+fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> Result<Created, Stop<CreateError>> {
     let name = &command.name;
     let create = &command.request;
     let window = command.window;
@@ -83,7 +83,7 @@ fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> R
             return result.map_err(Stop::Refused);
         }
         if overlay.has_forks(record.id)? {
-            return Err(Stop::Refused(CreateFailure::NameHeld));
+            return Err(Stop::Refused(CreateError::NameHeld));
         }
         overlay.notify(name, TailEvent::Gone);
         delete::remove(overlay, name, record)?;
@@ -91,7 +91,7 @@ fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> R
     let content_type = create.content_type.as_ref();
     let lifetime = create.lifetime;
     let origin = match (&create.fork, command.origin.clone()) {
-        (Some(_), Some(ResolvedOrigin::Existing)) => return Err(Stop::Refused(CreateFailure::Elsewhere)),
+        (Some(_), Some(ResolvedOrigin::Existing)) => return Err(Stop::Refused(CreateError::Elsewhere)),
         (Some(request), Some(ResolvedOrigin::Retained(retained))) => {
             remote::adopt(retained, window.earliest, request, at)?
         }
@@ -110,7 +110,7 @@ fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> R
     let payload = create.payload.clone();
     let room = overlay.check_room(name, payload.stored_bytes());
     room.map_err(|fault| Stop::Refused(fault.into()))?;
-    let too_long = Stop::Refused(CreateFailure::TooLong);
+    let too_long = Stop::Refused(CreateError::TooLong);
     let tail = origin.base.checked_add(payload.stored_bytes()).ok_or(too_long)?;
     let mut record = StreamRecord {
         base: origin.base,
@@ -174,7 +174,7 @@ fn protect_expired(
     create: &Create,
     window: Window,
     at: Moment,
-) -> Option<Result<Created, CreateFailure>> {
+) -> Option<Result<Created, CreateError>> {
     let is_instant = matches!(record.lifetime, Lifetime::ExpiresAt(_));
     if record.state == State::Live && is_instant && create.lifetime == record.lifetime {
         return Some(confirm(record, create, window));
@@ -182,13 +182,13 @@ fn protect_expired(
     if record.has_surely_expired(at) {
         return None;
     }
-    Some(Err(CreateFailure::Fault(FaultReason::UnsettledEnd.fault())))
+    Some(Err(CreateError::Fault(FaultReason::UnsettledEnd.fault())))
 }
 
 /// The name is taken: a matching request succeeds, any other is a conflict.
-fn confirm(record: &StreamRecord, create: &Create, window: Window) -> Result<Created, CreateFailure> {
+fn confirm(record: &StreamRecord, create: &Create, window: Window) -> Result<Created, CreateError> {
     if record.state != State::Live {
-        return Err(CreateFailure::NameHeld);
+        return Err(CreateError::NameHeld);
     }
     let mismatch = if !same_content_type(record, create) {
         Some(Mismatch::ContentType)
@@ -205,7 +205,7 @@ fn confirm(record: &StreamRecord, create: &Create, window: Window) -> Result<Cre
         None
     };
     match mismatch {
-        Some(mismatch) => Err(CreateFailure::ConfigMismatch(mismatch)),
+        Some(mismatch) => Err(CreateError::ConfigMismatch(mismatch)),
         None => Ok(response(CreateStreamResult::AlreadyExists, record)),
     }
 }

@@ -1,6 +1,6 @@
 //! Deletes a stream, or turns it into a tombstone if it has forks (protocol sections 4.2 and 5.4).
 
-use weir_protocol::{DeleteFailure, StreamName, TailEvent, Timestamp};
+use weir_protocol::{DeleteError, StreamName, TailEvent, Timestamp};
 
 use crate::features::{retention, tier};
 use crate::overlay::Overlay;
@@ -15,17 +15,17 @@ pub(super) fn apply(
     overlay: &mut Overlay<'_>,
     command: &Delete,
     at: Moment,
-) -> Result<WriteReply<(), DeleteFailure>, Stop<Refusal>> {
+) -> Result<WriteReply<(), DeleteError>, Stop<Refusal>> {
     let stored = overlay.load_shared(&command.name)?;
     let target = precondition::check(overlay, command.precondition, stored.as_deref(), None, at)?;
     Ok(target.reply(to_result(delete(overlay, &command.name, at))?))
 }
 
-fn delete(overlay: &mut Overlay<'_>, name: &StreamName, at: Moment) -> Result<(), Stop<DeleteFailure>> {
+fn delete(overlay: &mut Overlay<'_>, name: &StreamName, at: Moment) -> Result<(), Stop<DeleteError>> {
     let record = overlay.load(name)?.filter(|record| !record.is_expired(at));
-    let record = record.ok_or(Stop::Refused(DeleteFailure::NotFound))?;
+    let record = record.ok_or(Stop::Refused(DeleteError::NotFound))?;
     if record.state == State::Deleted {
-        return Err(Stop::Refused(DeleteFailure::Gone));
+        return Err(Stop::Refused(DeleteError::Gone));
     }
     Ok(delete_live(overlay, name, record)?)
 }

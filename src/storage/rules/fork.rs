@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use weir_protocol::{ContentType, CreateFailure, Feature, ForkRequest, Lifetime, Offset};
+use weir_protocol::{ContentType, CreateError, Feature, ForkRequest, Lifetime, Offset};
 
 use crate::overlay::Overlay;
 use crate::rules::{Stop, chain};
@@ -34,36 +34,36 @@ pub(crate) fn resolve(
     lifetime: Lifetime,
     resolved: Option<Boundary>,
     at: Moment,
-) -> Result<Origin, Stop<CreateFailure>> {
+) -> Result<Origin, Stop<CreateError>> {
     let refused = |error| Err(Stop::Refused(error));
     if !overlay.ownership().owns(request.source.as_str()) {
         return refused(crate::features::split::SOURCE_MOVED.into());
     }
     let Some(source) = overlay.load(&request.source)?.filter(|source| !source.is_expired(at)) else {
-        return refused(CreateFailure::SourceNotFound);
+        return refused(CreateError::SourceNotFound);
     };
     let source = source.for_readers();
     if source.state == State::Deleted {
-        return refused(CreateFailure::SourceGone);
+        return refused(CreateError::SourceGone);
     }
     if content_type.is_some_and(|given| !given.same_media_type(&source.content_type)) {
-        return refused(CreateFailure::SourceTypeMismatch(source.content_type));
+        return refused(CreateError::SourceTypeMismatch(source.content_type));
     }
     let depth = depth(&source, overlay.rules()).map_err(Stop::Refused)?;
     let anchor = request.offset.unwrap_or(source.tail);
     if anchor > source.tail {
-        return refused(CreateFailure::ForkOffsetBeyondTail);
+        return refused(CreateError::ForkOffsetBeyondTail);
     }
     let earliest = source.earliest();
     if anchor < earliest {
-        return refused(CreateFailure::ForkOffsetTrimmed(earliest));
+        return refused(CreateError::ForkOffsetTrimmed(earliest));
     }
     let resolved = resolved.filter(|resolved| resolved.source_id == source.id && resolved.base <= source.tail);
     let base = match resolved {
         Some(resolved) => resolved.base,
         None => boundary(overlay, &source, anchor, request.sub_offset).map_err(|stop| match stop {
             // Applying never waits for the bucket, so the caller finds the boundary by reading.
-            Stop::Storage(StorageError::Tiered) => Stop::Refused(CreateFailure::Elsewhere),
+            Stop::Storage(StorageError::Tiered) => Stop::Refused(CreateError::Elsewhere),
             stop => stop,
         })?,
     };
@@ -85,7 +85,7 @@ pub(crate) fn resolve(
 }
 
 /// How many forks the chain has with one more after `source`.
-fn depth(source: &StreamRecord, rules: RulesVersion) -> Result<u32, CreateFailure> {
+fn depth(source: &StreamRecord, rules: RulesVersion) -> Result<u32, CreateError> {
     if !rules.has(Feature::GrowthLimits) {
         return Ok(0);
     }
@@ -93,7 +93,7 @@ fn depth(source: &StreamRecord, rules: RulesVersion) -> Result<u32, CreateFailur
     if before < MAX_FORK_DEPTH {
         Ok(before + 1)
     } else {
-        Err(CreateFailure::ForkTooDeep)
+        Err(CreateError::ForkTooDeep)
     }
 }
 
@@ -103,15 +103,15 @@ fn boundary(
     source: &StreamRecord,
     anchor: Offset,
     sub_offset: u64,
-) -> Result<Offset, Stop<CreateFailure>> {
-    let overshoot = || Stop::Refused(CreateFailure::ForkSubOffsetOvershoot);
+) -> Result<Offset, Stop<CreateError>> {
+    let overshoot = || Stop::Refused(CreateError::ForkSubOffsetOvershoot);
     let needs_bytes = sub_offset > 0 || (source.content_type.is_json() && anchor > Offset::ZERO);
     if needs_bytes && chain::remote_range(lookup, source, anchor.position())?.is_some() {
-        return Err(Stop::Refused(CreateFailure::Elsewhere));
+        return Err(Stop::Refused(CreateError::Elsewhere));
     }
     if source.content_type.is_json() {
         if !chain::is_boundary(lookup, source, anchor.position())? {
-            return Err(Stop::Refused(CreateFailure::ForkOffsetInvalid));
+            return Err(Stop::Refused(CreateError::ForkOffsetInvalid));
         }
         let end = nth_end(lookup, source, anchor.position(), sub_offset)?;
         return end.and_then(Offset::new).ok_or_else(overshoot);

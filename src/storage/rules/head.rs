@@ -1,6 +1,6 @@
 //! Describes a stream (protocol section 5.5).
 
-use weir_protocol::{Described, HeadFailure, StreamFault, StreamMetadata, StreamName};
+use weir_protocol::{Described, Fault, HeadError, StreamMetadata, StreamName};
 
 use crate::types::moment::Moment;
 use crate::types::record::{State, StreamRecord};
@@ -10,14 +10,14 @@ pub(crate) fn head(
     lookup: &dyn Lookup,
     name: &StreamName,
     now: Moment,
-) -> Result<Described<StreamMetadata>, HeadFailure> {
-    let record = lookup.stream(name).map_err(StreamFault::from)?;
+) -> Result<Described<StreamMetadata>, HeadError> {
+    let record = lookup.stream(name).map_err(Fault::from)?;
     let record = record
         .filter(|record| !record.is_expired(now))
-        .ok_or(HeadFailure::NotFound)?;
+        .ok_or(HeadError::NotFound)?;
     match record.state {
         State::Live => Ok(record.describe().with(describe(record, now))),
-        State::Deleted | State::Expired | State::Importing => Err(HeadFailure::Gone),
+        State::Deleted | State::Expired | State::Importing => Err(HeadError::Gone),
     }
 }
 

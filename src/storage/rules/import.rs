@@ -10,7 +10,7 @@ use weir_mutant::Mutant;
 use weir_protocol::import::{Imported, Part};
 use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{
-    CreateFailure, Feature, Offset, Retention, StreamName, TailEvent, Unmet, Window, WriteError, Written,
+    CreateError, Feature, Offset, Retention, StreamName, TailEvent, Unmet, Window, WriteError, Written,
 };
 
 use crate::features::retention;
@@ -22,11 +22,11 @@ use crate::types::limits::{IMPORT_IDLE_SECONDS, IMPORT_WRITER_WAIT_SECONDS};
 use crate::types::moment::Moment;
 use crate::types::record::{PendingImport, State, StreamRecord, WriterTimeout};
 
-type Failure = Stop<WriteError<CreateFailure>>;
+type Failure = Stop<WriteError<CreateError>>;
 
-const CANNOT_DISCARD: CreateFailure = CreateFailure::ConfigMismatch(Mismatch::UnfinishedImport);
+const CANNOT_DISCARD: CreateError = CreateError::ConfigMismatch(Mismatch::UnfinishedImport);
 
-fn refuse<T>(error: CreateFailure) -> Result<T, Failure> {
+fn refuse<T>(error: CreateError) -> Result<T, Failure> {
     Err(Stop::Refused(error.into()))
 }
 
@@ -38,7 +38,7 @@ pub(super) fn apply(
     overlay: &mut Overlay<'_>,
     import: Import,
     at: Moment,
-) -> Result<WriteReply<Imported, CreateFailure>, Stop<Refusal>> {
+) -> Result<WriteReply<Imported, CreateError>, Stop<Refusal>> {
     match to_result(add_part(overlay, &import.name, import.part, at))? {
         Ok(written) => Ok(Target::Checked(written.incarnation).reply(Ok(written.result))),
         Err(WriteError::Failed(error)) => Ok(Target::Unchecked.reply(Err(error))),
@@ -53,7 +53,7 @@ fn add_part(
     at: Moment,
 ) -> Result<Written<Imported>, Failure> {
     let Some(end) = part.offset.checked_add(part.payload.stored_bytes()) else {
-        return refuse(CreateFailure::TooLong);
+        return refuse(CreateError::TooLong);
     };
     let stored = overlay.load(name)?;
     if let Err(fault) = overlay.check_room(name, part.payload.stored_bytes()) {
@@ -94,7 +94,7 @@ fn check_content_type(record: &StreamRecord, part: &Part) -> Result<(), Failure>
     if record.content_type.same_media_type(&part.content_type) {
         Ok(())
     } else {
-        refuse(CreateFailure::ConfigMismatch(Mismatch::ContentType))
+        refuse(CreateError::ConfigMismatch(Mismatch::ContentType))
     }
 }
 
@@ -135,7 +135,7 @@ fn begin_in_new(
             return refuse(FaultReason::UnsettledEnd.fault().into());
         }
         if overlay.has_forks(hidden.id)? {
-            return refuse(CreateFailure::NameHeld);
+            return refuse(CreateError::NameHeld);
         }
         delete::delete_live(overlay, name, hidden)?;
     }
@@ -155,11 +155,11 @@ fn begin_in_existing(
 ) -> Result<StreamRecord, Failure> {
     check_content_type(&record, part)?;
     if record.closed {
-        return refuse(CreateFailure::ConfigMismatch(Mismatch::ClosedState));
+        return refuse(CreateError::ConfigMismatch(Mismatch::ClosedState));
     }
     // A stream that the same command closes takes no resend.
     if overlay.rules().has(Feature::SafeCompletions) && !part.close && has_sequence_numbers(overlay, &record)? {
-        return refuse(CreateFailure::ConfigMismatch(Mismatch::SequenceNumbers));
+        return refuse(CreateError::ConfigMismatch(Mismatch::SequenceNumbers));
     }
     if reset(overlay, name, &mut record, part.start, at)? {
         Ok(record)
@@ -286,7 +286,7 @@ pub(super) fn cancel(
     name: &StreamName,
     id: &str,
     at: Moment,
-) -> Result<Result<(), CreateFailure>, StorageError> {
+) -> Result<Result<(), CreateError>, StorageError> {
     let has_import = |record: &StreamRecord| record.import.as_ref().is_some_and(|import| import.id == id);
     let Some(mut record) = overlay.load(name)?.filter(has_import) else {
         return Ok(Ok(()));

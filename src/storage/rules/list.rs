@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use weir_protocol::{ListPage, ListRequest, StreamFault, StreamName, StreamSummary};
+use weir_protocol::{Fault, ListPage, ListRequest, StreamName, StreamSummary};
 
 use crate::features::split::Ownership;
 use crate::rules::head::describe;
@@ -17,7 +17,7 @@ pub(crate) fn list(
     ownership: &Ownership,
     request: &ListRequest,
     now: Moment,
-) -> Result<ListPage, StreamFault> {
+) -> Result<ListPage, Fault> {
     // Nothing has expired at the first moment.
     let now = if request.with_expired { Moment::default() } else { now };
     let mut page = ListPage::default();
@@ -35,7 +35,7 @@ pub(crate) fn list(
         });
         ControlFlow::Continue(())
     })
-    .map_err(StreamFault::from)?;
+    .map_err(Fault::from)?;
     Ok(page)
 }
 

@@ -59,7 +59,7 @@ pub(super) fn count(overlay: &mut Overlay<'_>, record: &mut StreamRecord) -> Res
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use weir_protocol::{Append, AppendFailure, ContentType, Create, Lifetime, Payload, ProducerHeaders, StreamName};
+    use weir_protocol::{Append, AppendError, ContentType, Create, Lifetime, Payload, ProducerHeaders, StreamName};
 
     use super::*;
     use crate::backends::file::{FileOptions, FileStorage};
@@ -116,7 +116,7 @@ mod tests {
             assert!(apply(&storage, &ops).iter().all(is_taken));
         }
         // The first session was evicted, and begins again like a new producer.
-        let expected = Err(AppendFailure::SequenceGap {
+        let expected = Err(AppendError::SequenceGap {
             expected: 0,
             received: 1,
         });
@@ -169,7 +169,7 @@ mod tests {
             matches!(
                 reply,
                 Reply::Append(WriteReply {
-                    result: Err(AppendFailure::SequenceGap { expected: 0, .. }),
+                    result: Err(AppendError::SequenceGap { expected: 0, .. }),
                     ..
                 })
             )

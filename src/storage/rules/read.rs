@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::BytesMut;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{
-    Described, Lifetime, Offset, Read, ReadFailure, ReadFrom, ReadResult, Run, StreamFault, StreamName, Timestamp,
+    Described, Fault, Lifetime, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Timestamp,
 };
 
 use crate::rules::chain::{self, Piece};
@@ -30,8 +30,8 @@ pub(crate) fn read(
     from: ReadFrom,
     max_bytes: u64,
     now: Moment,
-) -> Result<Described<ReadResult>, ReadFailure> {
-    let record = lookup.stream(name).map_err(StreamFault::from)?;
+) -> Result<Described<ReadResult>, ReadError> {
+    let record = lookup.stream(name).map_err(Fault::from)?;
     read_record(lookup, record, from, max_bytes, now)
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn read_if_short(
     from: ReadFrom,
     max_bytes: u64,
     now: Moment,
-) -> Option<Result<Described<ReadResult>, ReadFailure>> {
+) -> Option<Result<Described<ReadResult>, ReadError>> {
     let record = lookup.stream(name).ok()?;
     let is_long = record.as_ref().is_some_and(|record| {
         from.offset_in(record.retention.window().earliest, record.tail)
@@ -61,23 +61,23 @@ fn read_record(
     from: ReadFrom,
     max_bytes: u64,
     now: Moment,
-) -> Result<Described<ReadResult>, ReadFailure> {
+) -> Result<Described<ReadResult>, ReadError> {
     let record = record
         .filter(|record| !record.is_expired(now))
         .map(StreamRecord::for_readers)
-        .ok_or(ReadFailure::NotFound)?;
+        .ok_or(ReadError::NotFound)?;
     if record.state == State::Deleted {
-        return Err(ReadFailure::Gone);
+        return Err(ReadError::Gone);
     }
     let described = record.describe();
     let start = from.offset_in(described.window.earliest, record.tail)?;
     let position = start.position();
-    let remote = chain::remote_range(lookup, &record, position).map_err(StreamFault::from)?;
+    let remote = chain::remote_range(lookup, &record, position).map_err(Fault::from)?;
     if remote.is_some() {
-        return Err(ReadFailure::Elsewhere);
+        return Err(ReadError::Elsewhere);
     }
     let Collected { runs, taken } = collect(lookup, &record, start, max_bytes)?;
-    let next_offset = start.checked_add(taken).ok_or(ReadFailure::OffsetBeyondTail)?;
+    let next_offset = start.checked_add(taken).ok_or(ReadError::OffsetBeyondTail)?;
     let value = ReadResult {
         incarnation: record.incarnation(),
         ttl_deadline: ttl_deadline(&record, now),
@@ -96,16 +96,16 @@ pub(crate) fn inherited(
     lookup: &dyn Lookup,
     name: &StreamName,
     now: Moment,
-) -> Result<Described<Inherited>, ReadFailure> {
-    let record = lookup.stream(name).map_err(StreamFault::from)?;
+) -> Result<Described<Inherited>, ReadError> {
+    let record = lookup.stream(name).map_err(Fault::from)?;
     let record = record
         .filter(|record| !record.is_expired(now))
         .map(StreamRecord::for_readers)
-        .ok_or(ReadFailure::NotFound)?;
+        .ok_or(ReadError::NotFound)?;
     if record.state == State::Deleted {
-        return Err(ReadFailure::Gone);
+        return Err(ReadError::Gone);
     }
-    let place = chain::remote_range(lookup, &record, 0).map_err(StreamFault::from)?;
+    let place = chain::remote_range(lookup, &record, 0).map_err(Fault::from)?;
     let place = place.ok_or(FaultReason::Recreated.fault())?;
     let described = record.describe();
     let value = Inherited {
@@ -125,8 +125,8 @@ pub(crate) fn fetch(
     inherited: &RemoteRange,
     from: Offset,
     max_bytes: u64,
-) -> Result<Fetched, ReadFailure> {
-    let record = lookup.stream(&inherited.source).map_err(StreamFault::from)?;
+) -> Result<Fetched, ReadError> {
+    let record = lookup.stream(&inherited.source).map_err(Fault::from)?;
     let record = record.filter(|record| record.id == inherited.source_id && record.tail >= inherited.until);
     let Some(mut record) = record else {
         return Ok(Fetched::Behind);
@@ -137,17 +137,17 @@ pub(crate) fn fetch(
         .iter()
         .any(|range| range.start < inherited.until.position() && from.position() < range.end)
     {
-        return Err(ReadFailure::NotFound);
+        return Err(ReadError::NotFound);
     }
     // For the fork the stream ends here, and so does a message that continues past this offset.
     record.tail = inherited.until;
     record.base = record.base.min(inherited.until);
-    if let Some(remote) = chain::remote_range(lookup, &record, from.position()).map_err(StreamFault::from)? {
+    if let Some(remote) = chain::remote_range(lookup, &record, from.position()).map_err(Fault::from)? {
         return Ok(Fetched::RemoteRange(remote));
     }
     let start = from.min(inherited.until);
     let Collected { runs, taken } = collect(lookup, &record, start, max_bytes)?;
-    let next_offset = start.checked_add(taken).ok_or(ReadFailure::OffsetBeyondTail)?;
+    let next_offset = start.checked_add(taken).ok_or(ReadError::OffsetBeyondTail)?;
     Ok(Fetched::Messages { runs, next_offset })
 }
 
@@ -164,12 +164,7 @@ struct Collected {
     taken: u64,
 }
 
-fn collect(
-    lookup: &dyn Lookup,
-    record: &StreamRecord,
-    start: Offset,
-    max_bytes: u64,
-) -> Result<Collected, ReadFailure> {
+fn collect(lookup: &dyn Lookup, record: &StreamRecord, start: Offset, max_bytes: u64) -> Result<Collected, ReadError> {
     let left = record.tail.position() - start.position();
     let mut collector = Collector::new(max_bytes, left);
     let needs_boundary = record.content_type.is_json() && max_bytes != Read::TO_BOUNDARY;
@@ -191,12 +186,12 @@ fn collect(
         }
         collector.add(&piece)
     });
-    result.map_err(|error: StorageError| StreamFault::from(error))?;
+    result.map_err(|error: StorageError| Fault::from(error))?;
     if is_invalid_offset {
-        return Err(ReadFailure::OffsetInvalid);
+        return Err(ReadError::OffsetInvalid);
     }
     if is_too_large {
-        return Err(StreamFault::TooLarge.into());
+        return Err(Fault::TooLarge.into());
     }
     Ok(collector.finish())
 }

@@ -1,7 +1,7 @@
 //! Forks whose source is in another group: the commands of both groups.
 
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{CreateFailure, Feature, Lifetime, Offset};
+use weir_protocol::{CreateError, Feature, Lifetime, Offset};
 
 use crate::features::retention::pins::{self, ForkId};
 use crate::overlay::Overlay;
@@ -19,7 +19,7 @@ pub(crate) fn retain(
     overlay: &mut Overlay<'_>,
     command: RetainSource,
     at: Moment,
-) -> Result<(Retained, Offset), Stop<CreateFailure>> {
+) -> Result<(Retained, Offset), Stop<CreateError>> {
     let retain = command.retain;
     let retained_at = match command.fork_time {
         Some(fork_time) if overlay.rules().has(Feature::ClockPerGroup) => fork_time,
@@ -91,10 +91,10 @@ pub(crate) fn adopt(
     earliest: Offset,
     request: &weir_protocol::ForkRequest,
     at: Moment,
-) -> Result<Origin, Stop<CreateFailure>> {
+) -> Result<Origin, Stop<CreateError>> {
     if retained.reference.is_decided(at.steady) {
         let late = FaultReason::LateFork.fault();
-        return Err(Stop::Refused(CreateFailure::Fault(late)));
+        return Err(Stop::Refused(CreateError::Fault(late)));
     }
     Ok(Origin {
         content_type: retained.content_type,

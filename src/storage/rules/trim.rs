@@ -1,7 +1,7 @@
 //! Drops the beginning of a stream. That is maintenance, not use, so it does not renew a TTL.
 
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Offset, StreamName, TrimFailure};
+use weir_protocol::{Offset, StreamName, TrimError};
 
 use crate::features::retention::pins;
 use crate::overlay::Overlay;
@@ -14,7 +14,7 @@ pub(super) fn apply(
     overlay: &mut Overlay<'_>,
     command: &Trim,
     at: Moment,
-) -> Result<WriteReply<Offset, TrimFailure>, Stop<Refusal>> {
+) -> Result<WriteReply<Offset, TrimError>, Stop<Refusal>> {
     let stored = import::load_for_writer(overlay, &command.name, at)?;
     let target = precondition::check(overlay, command.precondition, stored.as_deref(), None, at)?;
     let result = trim(overlay, &command.name, stored.as_deref(), command.before, at);
@@ -27,17 +27,17 @@ fn trim(
     stored: Option<&StreamRecord>,
     before: Offset,
     at: Moment,
-) -> Result<Offset, Stop<TrimFailure>> {
+) -> Result<Offset, Stop<TrimError>> {
     let record = stored.filter(|record| !record.is_expired(at)).cloned();
-    let mut record = record.ok_or(Stop::Refused(TrimFailure::NotFound))?;
+    let mut record = record.ok_or(Stop::Refused(TrimError::NotFound))?;
     if record.state == State::Deleted {
-        return Err(Stop::Refused(TrimFailure::Gone));
+        return Err(Stop::Refused(TrimError::Gone));
     }
     if record.import.is_some() {
         return Err(Stop::Refused(FaultReason::BeingImported.fault().into()));
     }
     if before > record.tail {
-        return Err(Stop::Refused(TrimFailure::OffsetBeyondTail));
+        return Err(Stop::Refused(TrimError::OffsetBeyondTail));
     }
     if before <= record.earliest() {
         return Ok(record.earliest());

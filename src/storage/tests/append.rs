@@ -1,6 +1,6 @@
 //! Append, close, both at once, and `Stream-Seq`.
 
-use weir_protocol::{Append, AppendFailure, Payload};
+use weir_protocol::{Append, AppendError, Payload};
 
 use crate::support::{
     AppendWords as _, CreateWords as _, Store, append, content_type, json, json_stream, message, offset, stream, text,
@@ -45,13 +45,13 @@ fn counts_messages_and_bytes(store: &mut Store) {
 }
 
 fn append_to_missing_stream_fails(store: &mut Store) {
-    assert_eq!(store.append("a", text("x")), Err(AppendFailure::NotFound));
-    assert_eq!(store.close_stream("a"), Err(AppendFailure::NotFound));
+    assert_eq!(store.append("a", text("x")), Err(AppendError::NotFound));
+    assert_eq!(store.close_stream("a"), Err(AppendError::NotFound));
 }
 
 fn append_with_other_media_type_fails(store: &mut Store) {
     store.created("a", stream("text/plain; charset=utf-8"));
-    let mismatch = Err(AppendFailure::ContentTypeMismatch(content_type(
+    let mismatch = Err(AppendError::ContentTypeMismatch(content_type(
         "text/plain; charset=utf-8",
     )));
     assert_eq!(store.append("a", append("text/html", message("x"))), mismatch);
@@ -77,7 +77,7 @@ fn closes_and_appends_in_one_step(store: &mut Store) {
 fn append_to_closed_stream_fails(store: &mut Store) {
     store.created("a", text_stream().with(message("x")));
     store.close_stream("a").unwrap();
-    let closed = Err(AppendFailure::Closed { next_offset: offset(1) });
+    let closed = Err(AppendError::Closed { next_offset: offset(1) });
     assert_eq!(store.append("a", text("y")), closed);
     assert_eq!(store.append("a", text("y").closing()), closed);
     assert_eq!(store.append("a", text("y").by("p", 0, 0)), closed);
@@ -97,7 +97,7 @@ fn closed_error_precedes_content_type_error(store: &mut Store) {
     let wrong_type = append("text/html", message("x")).seq("1");
     assert_eq!(
         store.append("a", wrong_type),
-        Err(AppendFailure::Closed { next_offset: offset(0) })
+        Err(AppendError::Closed { next_offset: offset(0) })
     );
 }
 
@@ -113,14 +113,14 @@ fn keeps_stream_seq_increasing(store: &mut Store) {
     for stale in ["b", "a", "B"] {
         assert_eq!(
             store.append("a", text("y").seq(stale)),
-            Err(AppendFailure::StreamSeqRegression)
+            Err(AppendError::StreamSeqRegression)
         );
     }
     store.append("a", text("y")).unwrap();
     store.reopen();
     assert_eq!(
         store.append("a", text("z").seq("b")),
-        Err(AppendFailure::StreamSeqRegression)
+        Err(AppendError::StreamSeqRegression)
     );
     store.append("a", text("z").seq("ba")).unwrap();
     assert_eq!(store.texts("a"), ["x", "y", "z"]);
@@ -131,12 +131,12 @@ fn compares_stream_seq_by_bytes(store: &mut Store) {
     store.append("a", text("x").seq("9")).unwrap();
     assert_eq!(
         store.append("a", text("y").seq("10")),
-        Err(AppendFailure::StreamSeqRegression)
+        Err(AppendError::StreamSeqRegression)
     );
     store.append("a", text("y").seq("é")).unwrap();
     assert_eq!(
         store.append("a", text("z").seq("z")),
-        Err(AppendFailure::StreamSeqRegression)
+        Err(AppendError::StreamSeqRegression)
     );
 }
 
@@ -159,7 +159,7 @@ fn offset_overflow_is_refused(store: &mut Store) {
     let beyond = crate::support::fork("a", Some(1), u64::MAX);
     assert_eq!(
         store.create("b", beyond),
-        Err(weir_protocol::CreateFailure::ForkSubOffsetOvershoot)
+        Err(weir_protocol::CreateError::ForkSubOffsetOvershoot)
     );
 }
 

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use weir_protocol::{
-    AppendFailure, CreateFailure, CreateStreamResult, DeleteFailure, HeadFailure, Lifetime, ReadFrom, TailEvent,
-    Timestamp,
+    AppendError, CreateError, CreateStreamResult, DeleteError, HeadError, Lifetime, ReadFrom, TailEvent, Timestamp,
 };
 use weir_storage::RulesVersion;
 use weir_storage::command::{Batch, Change, Command, Expired, Reply, Target, WriteReply};
@@ -115,7 +114,7 @@ fn create_and_delete_in_one_batch(store: &mut Store) {
     ]);
     store.maintain();
     store.reopen();
-    assert_eq!(store.head("gone"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("gone"), Err(HeadError::NotFound));
 }
 
 fn fork_inherits_appends_of_same_batch(store: &mut Store) {
@@ -165,11 +164,11 @@ fn refusal_does_not_end_batch(store: &mut Store) {
     ]);
     let refused =
         [
-            Reply::Create(Target::Unchecked.reply(Err(CreateFailure::SourceNotFound))),
-            Reply::Append(Target::Unchecked.reply(Err(AppendFailure::ContentTypeMismatch(
+            Reply::Create(Target::Unchecked.reply(Err(CreateError::SourceNotFound))),
+            Reply::Append(Target::Unchecked.reply(Err(AppendError::ContentTypeMismatch(
                 crate::support::content_type("text/plain"),
             )))),
-            Reply::Delete(Target::Unchecked.reply(Err(DeleteFailure::NotFound))),
+            Reply::Delete(Target::Unchecked.reply(Err(DeleteError::NotFound))),
         ];
     assert_eq!(responses.replies[1..4], refused);
     assert_eq!(store.texts("a"), ["x"]);

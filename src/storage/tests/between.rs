@@ -1,8 +1,6 @@
 //! Forks between groups. Each store is one group, and the tests send the commands that the cluster would send.
 
-use weir_protocol::{
-    CreateFailure, CreateStreamResult, ForkRequest, Lifetime, Offset, ReadFailure, ReadFrom, StreamFault,
-};
+use weir_protocol::{CreateError, CreateStreamResult, Fault, ForkRequest, Lifetime, Offset, ReadError, ReadFrom};
 use weir_storage::command::{self, Command, Reply, Retain, Target, WriteReply};
 use weir_storage::contract::Queries as _;
 use weir_storage::features::tier::Blocks;
@@ -18,7 +16,7 @@ fn request(source: &str, offset: Option<u64>, sub_offset: u64) -> ForkRequest {
     fork(source, offset, sub_offset).fork.unwrap()
 }
 
-fn retain(store: &Store, request: ForkRequest, fork_id: u64) -> Result<Retained, CreateFailure> {
+fn retain(store: &Store, request: ForkRequest, fork_id: u64) -> Result<Retained, CreateError> {
     let retain = Retain {
         request,
         content_type: None,
@@ -130,9 +128,9 @@ fn retain_keeps_source_until_release() {
         ..retained.reference.clone()
     };
     one(&store, command::Release(other).into());
-    assert_eq!(store.read("source", ReadFrom::Start, ALL), Err(ReadFailure::Gone));
+    assert_eq!(store.read("source", ReadFrom::Start, ALL), Err(ReadError::Gone));
     one(&store, command::Release(retained.reference.clone()).into());
-    assert_eq!(store.read("source", ReadFrom::Start, ALL), Err(ReadFailure::NotFound));
+    assert_eq!(store.read("source", ReadFrom::Start, ALL), Err(ReadError::NotFound));
     assert_eq!(references(&store), []);
     assert_eq!(
         one(&store, command::Release(retained.reference).into()),
@@ -145,20 +143,20 @@ fn retain_fails_with_errors_of_create() {
     let (store, _) = kept();
     assert_eq!(
         retain(&store, request("none", None, 0), 1),
-        Err(CreateFailure::SourceNotFound)
+        Err(CreateError::SourceNotFound)
     );
     assert_eq!(
         retain(&store, request("source", Some(9), 0), 1),
-        Err(CreateFailure::ForkOffsetBeyondTail)
+        Err(CreateError::ForkOffsetBeyondTail)
     );
     assert_eq!(
         retain(&store, request("source", Some(0), 2), 1),
-        Err(CreateFailure::ForkSubOffsetOvershoot)
+        Err(CreateError::ForkSubOffsetOvershoot)
     );
     one(&store, commands::delete(name("source")));
     assert_eq!(
         retain(&store, request("source", None, 0), 1),
-        Err(CreateFailure::SourceGone)
+        Err(CreateError::SourceGone)
     );
     assert_eq!(references(&store).len(), 1);
 }
@@ -238,7 +236,7 @@ fn fork_after_retain_timeout_is_refused() {
         match made {
             Reply::Create(WriteReply { result: Ok(_), .. }) => assert!(is_made),
             Reply::Create(WriteReply {
-                result: Err(CreateFailure::Fault(StreamFault::Unavailable(_))),
+                result: Err(CreateError::Fault(Fault::Unavailable(_))),
                 ..
             }) => assert!(!is_made),
             other => panic!("{other:?}"),
@@ -257,7 +255,7 @@ fn read_of_inherited_part_reports_elsewhere() {
         until: retained.base,
     };
     for stream in ["fork", "branch"] {
-        assert_eq!(store.read(stream, ReadFrom::Start, ALL), Err(ReadFailure::Elsewhere));
+        assert_eq!(store.read(stream, ReadFrom::Start, ALL), Err(ReadError::Elsewhere));
         let own = store.read(stream, ReadFrom::At(retained.base), ALL).unwrap();
         assert_eq!(own.into_chunks().concat(), b"z");
         let inherited = store.replica().inherited(&name(stream), store.at()).unwrap().value;
@@ -265,14 +263,14 @@ fn read_of_inherited_part_reports_elsewhere() {
     }
     assert!(matches!(
         store.replica().inherited(&name("none"), store.at()),
-        Err(ReadFailure::NotFound)
+        Err(ReadError::NotFound)
     ));
     // This store does not know where the source's message ends. The request must include the boundary.
     let create = fork("fork", Some(0), 1);
     let made = one(&store, commands::create(name("cut"), create.clone()));
     assert_eq!(
         made,
-        Reply::Create(Target::Unchecked.reply(Err(CreateFailure::Elsewhere)))
+        Reply::Create(Target::Unchecked.reply(Err(CreateError::Elsewhere)))
     );
     let source_id = store.storage().head(&name("fork"), store.at()).unwrap().incarnation.id;
     for (source_id, is_made) in [(source_id + 9, false), (source_id, true)] {
@@ -303,7 +301,7 @@ fn read_of_inherited_part_reports_elsewhere() {
     );
     assert_eq!(
         made,
-        Reply::Create(Target::Unchecked.reply(Err(CreateFailure::Elsewhere)))
+        Reply::Create(Target::Unchecked.reply(Err(CreateError::Elsewhere)))
     );
 }
 

@@ -4,7 +4,7 @@ use tokio::sync::broadcast::error::TryRecvError;
 use weir_protocol::CreateStreamResult::{AlreadyExists, Created};
 use weir_protocol::producer::{MAX_PRODUCER_ID_BYTES, MAX_SAFE_INTEGER};
 use weir_protocol::{
-    AppendFailure, CreateFailure, DeleteFailure, Lifetime, ListRequest, ProducerHeaders, StreamSeq, Timestamp,
+    AppendError, CreateError, DeleteError, Lifetime, ListRequest, ProducerHeaders, StreamSeq, Timestamp,
 };
 use weir_storage::backends::{Backend, Notifying};
 use weir_storage::contract::{Maintenance as _, Messages, Queries as _, Storage, StreamConfig};
@@ -84,7 +84,7 @@ fn check_appends(store: &dyn Storage) {
         assert_eq!((created.status, created.next_offset), (status, offset(1)));
     }
     let other = store.create_stream(log, StreamConfig::new(content_type("text/html")), now());
-    assert!(matches!(other, Err(CreateFailure::ConfigMismatch(_))));
+    assert!(matches!(other, Err(CreateError::ConfigMismatch(_))));
     assert_eq!(store.append(log, words("bb"), now()), Ok(offset(1)));
 
     let mut numbered = words("c");
@@ -92,7 +92,7 @@ fn check_appends(store: &dyn Storage) {
     assert_eq!(store.batch_append(log, numbered.clone(), now()), Ok(offset(4)));
     assert_eq!(
         store.batch_append(log, numbered, now()),
-        Err(AppendFailure::StreamSeqRegression)
+        Err(AppendError::StreamSeqRegression)
     );
 
     let is_duplicate = |epoch, seq| {
@@ -102,15 +102,15 @@ fn check_appends(store: &dyn Storage) {
     };
     assert_eq!(is_duplicate(1, 0), Ok(false));
     assert_eq!(is_duplicate(1, 0), Ok(true));
-    assert_eq!(is_duplicate(0, 1), Err(AppendFailure::EpochFenced { current_epoch: 1 }));
-    assert!(matches!(is_duplicate(1, 2), Err(AppendFailure::SequenceGap { .. })));
+    assert_eq!(is_duplicate(0, 1), Err(AppendError::EpochFenced { current_epoch: 1 }));
+    assert!(matches!(is_duplicate(1, 2), Err(AppendError::SequenceGap { .. })));
 
     store.close_stream(log, now()).unwrap();
     store.close_stream(log, now()).unwrap();
     assert!(store.head(log, now()).unwrap().value.closed);
     assert_eq!(
         store.append(log, words("e"), now()),
-        Err(AppendFailure::Closed { next_offset: offset(5) })
+        Err(AppendError::Closed { next_offset: offset(5) })
     );
 }
 
@@ -119,11 +119,11 @@ fn check_forks(store: &dyn Storage) {
         let source = fork("log", offset, 0).fork.unwrap();
         store.create_fork(&name(target), source, config(), now())
     };
-    assert_eq!(create("fork", Some(6)), Err(CreateFailure::ForkOffsetBeyondTail));
+    assert_eq!(create("fork", Some(6)), Err(CreateError::ForkOffsetBeyondTail));
     create("fork", None).unwrap();
     store.delete(&name("log"), now()).unwrap();
-    assert_eq!(create("late", None), Err(CreateFailure::SourceGone));
-    assert_eq!(store.delete(&name("late"), now()), Err(DeleteFailure::NotFound));
+    assert_eq!(create("late", None), Err(CreateError::SourceGone));
+    assert_eq!(store.delete(&name("late"), now()), Err(DeleteError::NotFound));
     let read = store.read(&name("fork"), at(0), ALL, now()).unwrap();
     assert_eq!(texts(&read.value).concat(), "abbcd");
 }
@@ -159,7 +159,7 @@ fn check_producer_limits(store: &dyn Storage) {
         (1, beyond, 0),
         (1, 0, beyond),
     ] {
-        assert!(matches!(append(id_bytes, epoch, seq), Err(AppendFailure::Fault(_))));
+        assert!(matches!(append(id_bytes, epoch, seq), Err(AppendError::Fault(_))));
     }
     let appended = append(MAX_PRODUCER_ID_BYTES, MAX_SAFE_INTEGER, 0).unwrap();
     assert_eq!(appended.next_offset, offset(1));

@@ -1,7 +1,7 @@
 //! Creates: new streams, confirmations and conflicts.
 
 use weir_protocol::reason::Mismatch;
-use weir_protocol::{ContentType, Create, CreateFailure, CreateStreamResult, Lifetime, Timestamp};
+use weir_protocol::{ContentType, Create, CreateError, CreateStreamResult, Lifetime, Timestamp};
 
 use crate::support::{
     CreateWords as _, Store, content_type, json_messages, json_stream, message, stream, text, text_stream,
@@ -72,7 +72,7 @@ fn repeated_create_with_other_content_type_fails(store: &mut Store) {
     store.created("a", text_stream());
     assert_eq!(
         store.create("a", json_stream()),
-        Err(CreateFailure::ConfigMismatch(Mismatch::ContentType))
+        Err(CreateError::ConfigMismatch(Mismatch::ContentType))
     );
     let none = Create {
         content_type: None,
@@ -80,7 +80,7 @@ fn repeated_create_with_other_content_type_fails(store: &mut Store) {
     };
     assert_eq!(
         store.create("a", none),
-        Err(CreateFailure::ConfigMismatch(Mismatch::ContentType))
+        Err(CreateError::ConfigMismatch(Mismatch::ContentType))
     );
 }
 
@@ -89,7 +89,7 @@ fn repeated_create_with_other_lifetime_fails(store: &mut Store) {
     store.created("ttl", text_stream().lasting(Lifetime::Ttl(60)));
     store.created("at", text_stream().lasting(at));
     store.created("ever", text_stream());
-    let mismatch = Err(CreateFailure::ConfigMismatch(Mismatch::Lifetime));
+    let mismatch = Err(CreateError::ConfigMismatch(Mismatch::Lifetime));
     assert_eq!(store.create("ttl", text_stream().lasting(Lifetime::Ttl(61))), mismatch);
     assert_eq!(store.create("ttl", text_stream()), mismatch);
     assert_eq!(store.create("ttl", text_stream().lasting(at)), mismatch);
@@ -105,12 +105,12 @@ fn repeated_create_compares_current_closed_state(store: &mut Store) {
     store.created("a", text_stream());
     assert_eq!(
         store.create("a", text_stream().closed()),
-        Err(CreateFailure::ConfigMismatch(Mismatch::ClosedState))
+        Err(CreateError::ConfigMismatch(Mismatch::ClosedState))
     );
     store.close_stream("a").unwrap();
     assert_eq!(
         store.create("a", text_stream()),
-        Err(CreateFailure::ConfigMismatch(Mismatch::ClosedState))
+        Err(CreateError::ConfigMismatch(Mismatch::ClosedState))
     );
     let again = store.create("a", text_stream().closed()).unwrap();
     assert_eq!(again.status, CreateStreamResult::AlreadyExists);

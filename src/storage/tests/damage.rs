@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use weir_protocol::producer::ProducerHeaders;
-use weir_protocol::{Lifetime, ReadFailure, ReadFrom, StreamFault, Timestamp};
+use weir_protocol::{Fault, Lifetime, ReadError, ReadFrom, Timestamp};
 use weir_storage::command::{Applied, Batch, Command, Expire};
 use weir_storage::contract::{Maintenance as _, Queries as _};
 use weir_storage::{
@@ -129,7 +129,7 @@ fn check(store: &dyn Storage, intact: &Bytes, case: &str) -> bool {
             Moment::default(),
         ) {
             Ok(read) => assert_eq!(texts(&read), [payload(number)], "{case}"),
-            Err(ReadFailure::Fault(StreamFault::Damaged { .. })) => has_failed = true,
+            Err(ReadError::Fault(Fault::Damaged { .. })) => has_failed = true,
             Err(other) => panic!("{case}: {other}"),
         }
     }
@@ -271,7 +271,7 @@ fn damaged_payload_is_not_copied_until_patched() {
     flip_text(&path, "message 06");
     let store = open(&path);
     let read = |from, max_bytes| support::read(&store, &name("long"), at(from), max_bytes, Moment::default());
-    let Err(ReadFailure::Fault(StreamFault::Damaged {
+    let Err(ReadError::Fault(Fault::Damaged {
         from: Some(from),
         resume: Some(resume),
         ..

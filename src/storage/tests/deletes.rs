@@ -1,6 +1,6 @@
 //! Deletes: tombstones that are kept for forks, and the cascade that removes them.
 
-use weir_protocol::{AppendFailure, CreateFailure, DeleteFailure, HeadFailure, ReadFailure, ReadFrom};
+use weir_protocol::{AppendError, CreateError, DeleteError, HeadError, ReadError, ReadFrom};
 
 use crate::support::{ALL, CreateWords as _, Store, fork, message, text, text_stream};
 
@@ -19,10 +19,10 @@ fn delete_removes_stream(store: &mut Store) {
     store.created("a", text_stream().with(message("x")));
     assert_eq!(store.delete("a"), Ok(()));
     store.reopen();
-    assert_eq!(store.delete("a"), Err(DeleteFailure::NotFound));
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
-    assert_eq!(store.read("a", ReadFrom::Start, ALL), Err(ReadFailure::NotFound));
-    assert_eq!(store.append("a", text("x")), Err(AppendFailure::NotFound));
+    assert_eq!(store.delete("a"), Err(DeleteError::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
+    assert_eq!(store.read("a", ReadFrom::Start, ALL), Err(ReadError::NotFound));
+    assert_eq!(store.append("a", text("x")), Err(AppendError::NotFound));
 }
 
 fn create_reuses_deleted_name(store: &mut Store) {
@@ -40,12 +40,12 @@ fn delete_of_source_leaves_tombstone(store: &mut Store) {
     store.created("b", fork("a", None, 0));
     assert_eq!(store.delete("a"), Ok(()));
     store.reopen();
-    assert_eq!(store.delete("a"), Err(DeleteFailure::Gone));
-    assert_eq!(store.head("a"), Err(HeadFailure::Gone));
-    assert_eq!(store.read("a", ReadFrom::Now, ALL), Err(ReadFailure::Gone));
-    assert_eq!(store.append("a", text("x")), Err(AppendFailure::Gone));
-    assert_eq!(store.close_stream("a"), Err(AppendFailure::Gone));
-    assert_eq!(store.create("a", text_stream()), Err(CreateFailure::NameHeld));
+    assert_eq!(store.delete("a"), Err(DeleteError::Gone));
+    assert_eq!(store.head("a"), Err(HeadError::Gone));
+    assert_eq!(store.read("a", ReadFrom::Now, ALL), Err(ReadError::Gone));
+    assert_eq!(store.append("a", text("x")), Err(AppendError::Gone));
+    assert_eq!(store.close_stream("a"), Err(AppendError::Gone));
+    assert_eq!(store.create("a", text_stream()), Err(CreateError::NameHeld));
     store.maintain();
     assert_eq!(store.texts("b"), ["x"]);
 }
@@ -54,7 +54,7 @@ fn fork_of_tombstone_fails(store: &mut Store) {
     store.created("a", text_stream());
     store.created("b", fork("a", None, 0));
     store.delete("a").unwrap();
-    assert_eq!(store.create("c", fork("a", None, 0)), Err(CreateFailure::SourceGone));
+    assert_eq!(store.create("c", fork("a", None, 0)), Err(CreateError::SourceGone));
 }
 
 fn delete_of_last_fork_removes_tombstone(store: &mut Store) {
@@ -63,10 +63,10 @@ fn delete_of_last_fork_removes_tombstone(store: &mut Store) {
     store.created("c", fork("a", None, 0));
     store.delete("a").unwrap();
     store.delete("b").unwrap();
-    assert_eq!(store.head("a"), Err(HeadFailure::Gone));
+    assert_eq!(store.head("a"), Err(HeadError::Gone));
     store.reopen();
     store.delete("c").unwrap();
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
     store.created("a", text_stream());
 }
 
@@ -80,13 +80,13 @@ fn delete_of_last_fork_cascades_through_chain(store: &mut Store) {
     assert_eq!(store.texts("c"), ["a", "b", "c"]);
     assert_eq!(
         (store.head("a"), store.head("b")),
-        (Err(HeadFailure::Gone), Err(HeadFailure::Gone))
+        (Err(HeadError::Gone), Err(HeadError::Gone))
     );
     store.delete("c").unwrap();
     store.reopen();
     assert_eq!(
         (store.head("a"), store.head("b")),
-        (Err(HeadFailure::NotFound), Err(HeadFailure::NotFound))
+        (Err(HeadError::NotFound), Err(HeadError::NotFound))
     );
 }
 
@@ -98,7 +98,7 @@ fn delete_of_fork_keeps_live_source(store: &mut Store) {
     store.delete("a").unwrap();
     assert_eq!(
         store.head("a"),
-        Err(HeadFailure::NotFound),
+        Err(HeadError::NotFound),
         "no fork is left to keep it for"
     );
 }

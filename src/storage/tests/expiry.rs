@@ -1,8 +1,8 @@
 //! Expiry: TTLs, which reads and writes renew, fixed deadlines, and expired streams that have forks.
 
 use weir_protocol::{
-    AppendFailure, CreateFailure, CreateStreamResult, DeleteFailure, HeadFailure, Lifetime, ListRequest, ReadFailure,
-    ReadFrom, Timestamp,
+    AppendError, CreateError, CreateStreamResult, DeleteError, HeadError, Lifetime, ListRequest, ReadError, ReadFrom,
+    Timestamp,
 };
 use weir_storage::command::{Expired, Reply};
 
@@ -45,10 +45,10 @@ fn stream_is_not_found_from_deadline_on(store: &mut Store) {
     store.now = Timestamp::from_millis(store.now.as_millis() + 9_999);
     assert!(store.head("a").is_ok());
     store.now = Timestamp::from_millis(store.now.as_millis() + 1);
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
-    assert_eq!(store.read("a", ReadFrom::Now, ALL), Err(ReadFailure::NotFound));
-    assert_eq!(store.append("a", text("x")), Err(AppendFailure::NotFound));
-    assert_eq!(store.delete("a"), Err(DeleteFailure::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
+    assert_eq!(store.read("a", ReadFrom::Now, ALL), Err(ReadError::NotFound));
+    assert_eq!(store.append("a", text("x")), Err(AppendError::NotFound));
+    assert_eq!(store.delete("a"), Err(DeleteError::NotFound));
     assert!(!store.storage().exists(&name("a"), store.at()).unwrap());
     let everything = ListRequest {
         prefix: String::new(),
@@ -80,7 +80,7 @@ fn append_renews_ttl(store: &mut Store) {
         "the window, not what is left of it"
     );
     store.pass_seconds(10);
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
 }
 
 fn touch_renews_ttl(store: &mut Store) {
@@ -92,7 +92,7 @@ fn touch_renews_ttl(store: &mut Store) {
     assert!(store.head("a").is_ok());
     store.pass_seconds(1);
     store.apply(vec![commands::touch(name("a"))]);
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound), "the end comes once");
+    assert_eq!(store.head("a"), Err(HeadError::NotFound), "the end comes once");
 }
 
 fn duplicate_and_close_renew_ttl(store: &mut Store) {
@@ -116,7 +116,7 @@ fn head_read_and_refused_append_do_not_renew_ttl(store: &mut Store) {
     store.read("a", ReadFrom::Start, ALL).unwrap();
     store.append("a", text("x")).unwrap_err();
     store.pass_seconds(1);
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
 }
 
 fn expires_at_is_not_renewed(store: &mut Store) {
@@ -127,12 +127,12 @@ fn expires_at_is_not_renewed(store: &mut Store) {
     store.apply(vec![commands::touch(name("a"))]);
     assert_eq!(store.head("a").unwrap().expires_at, Some(deadline));
     store.pass_seconds(1);
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
 }
 
 fn zero_ttl_expires_immediately(store: &mut Store) {
     assert_eq!(store.create("a", ttl(0)).unwrap().status, CreateStreamResult::Created);
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
     assert_eq!(store.create("a", ttl(0)).unwrap().status, CreateStreamResult::Created);
 }
 
@@ -157,8 +157,8 @@ fn expired_source_is_kept_for_forks(store: &mut Store) {
     store.reopen();
     store.maintain();
     assert_eq!(store.texts("b"), ["x"]);
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
-    assert_eq!(store.delete("a"), Err(DeleteFailure::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
+    assert_eq!(store.delete("a"), Err(DeleteError::NotFound));
     assert_eq!(sweep(store, store.now, 10).removed, 0);
 }
 
@@ -166,13 +166,10 @@ fn create_over_expired_source_with_forks_fails(store: &mut Store) {
     store.created("a", ttl(10));
     store.created("b", fork("a", None, 0).lasting(Lifetime::Ttl(100)));
     store.pass_seconds(10);
-    assert_eq!(store.create("a", text_stream()), Err(CreateFailure::NameHeld));
+    assert_eq!(store.create("a", text_stream()), Err(CreateError::NameHeld));
     sweep(store, store.now, 10);
-    assert_eq!(store.create("a", text_stream()), Err(CreateFailure::NameHeld));
-    assert_eq!(
-        store.create("c", fork("a", None, 0)),
-        Err(CreateFailure::SourceNotFound)
-    );
+    assert_eq!(store.create("a", text_stream()), Err(CreateError::NameHeld));
+    assert_eq!(store.create("c", fork("a", None, 0)), Err(CreateError::SourceNotFound));
 }
 
 fn expiry_of_last_fork_removes_expired_source(store: &mut Store) {
@@ -191,7 +188,7 @@ fn tombstone_does_not_expire(store: &mut Store) {
     store.delete("a").unwrap();
     store.pass_seconds(20);
     assert_eq!(sweep(store, store.now, 10).removed, 0);
-    assert_eq!(store.head("a"), Err(HeadFailure::Gone));
+    assert_eq!(store.head("a"), Err(HeadError::Gone));
 }
 
 fn sweep_removes_due_streams(store: &mut Store) {

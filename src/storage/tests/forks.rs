@@ -1,7 +1,7 @@
 //! Forks: chains, sub-offsets, initial messages, and inherited properties.
 
 use weir_protocol::reason::Mismatch;
-use weir_protocol::{CreateFailure, CreateStreamResult, Lifetime, ReadFailure, Timestamp};
+use weir_protocol::{CreateError, CreateStreamResult, Lifetime, ReadError, Timestamp};
 
 use crate::support::{
     ALL, AppendWords as _, CreateWords as _, Store, at, content_type, fork, json, json_messages, json_stream, message,
@@ -46,7 +46,7 @@ fn fork_inherits_up_to_offset(store: &mut Store) {
     assert!(store.texts("start").is_empty());
     assert_eq!(
         store.create("c", fork("a", Some(12), 0)),
-        Err(CreateFailure::ForkOffsetBeyondTail)
+        Err(CreateError::ForkOffsetBeyondTail)
     );
     let head = store.head("b").unwrap();
     assert_eq!(head.fork, Some((name("a"), offset(6))));
@@ -121,11 +121,11 @@ fn sub_offset_counts_json_messages(store: &mut Store) {
     }
     assert_eq!(
         store.create("x", fork("a", Some(0), 5)),
-        Err(CreateFailure::ForkSubOffsetOvershoot)
+        Err(CreateError::ForkSubOffsetOvershoot)
     );
     assert_eq!(
         store.create("x", fork("a", Some(11), 1)),
-        Err(CreateFailure::ForkSubOffsetOvershoot)
+        Err(CreateError::ForkSubOffsetOvershoot)
     );
 }
 
@@ -136,16 +136,16 @@ fn sub_offset_counts_bytes_up_to_message_end(store: &mut Store) {
     assert_eq!(store.created("c", fork("a", Some(3), 3)).next_offset, offset(6));
     assert_eq!(
         store.create("d", fork("a", Some(3), 4)),
-        Err(CreateFailure::ForkSubOffsetOvershoot)
+        Err(CreateError::ForkSubOffsetOvershoot)
     );
     assert_eq!(
         store.create("d", fork("a", Some(11), 1)),
-        Err(CreateFailure::ForkSubOffsetOvershoot)
+        Err(CreateError::ForkSubOffsetOvershoot)
     );
     assert_eq!(store.created("d", fork("a", Some(4), 2)).next_offset, offset(6));
     assert_eq!(
         store.create("e", fork("a", Some(4), 3)),
-        Err(CreateFailure::ForkSubOffsetOvershoot)
+        Err(CreateError::ForkSubOffsetOvershoot)
     );
 }
 
@@ -155,11 +155,11 @@ fn sub_offset_on_empty_source_overshoots(store: &mut Store) {
     for source in ["bytes", "json"] {
         assert_eq!(
             store.create("x", fork(source, Some(0), 1)),
-            Err(CreateFailure::ForkSubOffsetOvershoot)
+            Err(CreateError::ForkSubOffsetOvershoot)
         );
         assert_eq!(
             store.create("x", fork(source, Some(0), u64::MAX)),
-            Err(CreateFailure::ForkSubOffsetOvershoot)
+            Err(CreateError::ForkSubOffsetOvershoot)
         );
     }
 }
@@ -177,7 +177,7 @@ fn sub_offset_cuts_message_for_fork_only(store: &mut Store) {
     assert_eq!(store.texts("c"), ["hello", "!"]);
     assert_eq!(
         store.create("d", fork("b", Some(3), 3)),
-        Err(CreateFailure::ForkSubOffsetOvershoot)
+        Err(CreateError::ForkSubOffsetOvershoot)
     );
 }
 
@@ -198,16 +198,16 @@ fn json_fork_offset_must_be_message_boundary(store: &mut Store) {
     store.created("a", json_stream().with(json_messages(&["11", "22"])));
     assert_eq!(
         store.create("b", fork("a", Some(1), 0)),
-        Err(CreateFailure::ForkOffsetInvalid)
+        Err(CreateError::ForkOffsetInvalid)
     );
     assert_eq!(
         store.create("b", fork("a", Some(4), 1)),
-        Err(CreateFailure::ForkOffsetInvalid)
+        Err(CreateError::ForkOffsetInvalid)
     );
     store.created("b", fork("a", Some(3), 0));
     store.append("b", json(&["3"])).unwrap();
     assert_eq!(store.texts("b"), ["11,", "3,"]);
-    assert_eq!(store.read("b", at(2), ALL), Err(ReadFailure::OffsetInvalid));
+    assert_eq!(store.read("b", at(2), ALL), Err(ReadError::OffsetInvalid));
     store.created("c", fork("b", Some(3), 1));
     assert_eq!(store.texts("c"), ["11,", "3,"]);
 }
@@ -225,7 +225,7 @@ fn fork_inherits_content_type(store: &mut Store) {
         content_type("text/plain; charset=utf-8")
     );
     typed.content_type = Some(content_type("text/html"));
-    let mismatch = CreateFailure::SourceTypeMismatch(content_type("text/plain; charset=utf-8"));
+    let mismatch = CreateError::SourceTypeMismatch(content_type("text/plain; charset=utf-8"));
     assert_eq!(store.create("d", typed), Err(mismatch));
 }
 
@@ -287,7 +287,7 @@ fn repeated_fork_with_other_origin_fails(store: &mut Store) {
     three(store, "a");
     three(store, "b");
     store.created("f", fork("a", Some(3), 0));
-    let mismatch = Err(CreateFailure::ConfigMismatch(Mismatch::ForkOrigin));
+    let mismatch = Err(CreateError::ConfigMismatch(Mismatch::ForkOrigin));
     assert_eq!(store.create("f", fork("a", Some(6), 0)), mismatch);
     assert_eq!(store.create("f", fork("a", Some(3), 1)), mismatch);
     assert_eq!(store.create("f", fork("b", Some(3), 0)), mismatch);
@@ -298,20 +298,11 @@ fn repeated_fork_with_other_origin_fails(store: &mut Store) {
 }
 
 fn fork_of_missing_source_fails(store: &mut Store) {
-    assert_eq!(
-        store.create("b", fork("a", None, 0)),
-        Err(CreateFailure::SourceNotFound)
-    );
-    assert_eq!(
-        store.create("b", fork("b", None, 0)),
-        Err(CreateFailure::SourceNotFound)
-    );
+    assert_eq!(store.create("b", fork("a", None, 0)), Err(CreateError::SourceNotFound));
+    assert_eq!(store.create("b", fork("b", None, 0)), Err(CreateError::SourceNotFound));
     store.created("a", text_stream().lasting(Lifetime::Ttl(1)));
     store.pass_seconds(1);
-    assert_eq!(
-        store.create("b", fork("a", None, 0)),
-        Err(CreateFailure::SourceNotFound)
-    );
+    assert_eq!(store.create("b", fork("a", None, 0)), Err(CreateError::SourceNotFound));
     assert!(store.head("b").is_err());
 }
 

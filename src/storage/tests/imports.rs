@@ -3,8 +3,8 @@
 use weir_protocol::import::{Imported, Part};
 use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{
-    AppendFailure, CreateFailure, HeadFailure, Lifetime, ListRequest, Precondition, ReadFailure, ReadFrom, StreamFault,
-    TailEvent, Unmet, WriteError,
+    AppendError, CreateError, Fault, HeadError, Lifetime, ListRequest, Precondition, ReadError, ReadFrom, TailEvent,
+    Unmet, WriteError,
 };
 use weir_storage::RulesVersion;
 use weir_storage::command::{self, Applied, Command, Operation as _, Refusal, Reply, Target};
@@ -35,8 +35,8 @@ crate::suite! {
     earlier_rules_refuse,
 }
 
-const BUSY: StreamFault = FaultReason::BeingImported.fault();
-const HAS_SEQUENCE_NUMBERS: CreateFailure = CreateFailure::ConfigMismatch(Mismatch::SequenceNumbers);
+const BUSY: Fault = FaultReason::BeingImported.fault();
+const HAS_SEQUENCE_NUMBERS: CreateError = CreateError::ConfigMismatch(Mismatch::SequenceNumbers);
 
 fn part(start: u64, position: u64, text: &str) -> Part {
     let mut part = Part::new("id".to_owned(), offset(start), content_type("text/plain"));
@@ -61,7 +61,7 @@ fn apply_by(store: &Store, rules: RulesVersion, op: Command) -> Applied {
 }
 
 /// Also checks that watchers learn of a tail exactly when readers can see it.
-fn import(store: &Store, part: Part) -> Result<Imported, WriteError<CreateFailure>> {
+fn import(store: &Store, part: Part) -> Result<Imported, WriteError<CreateError>> {
     let tail = || store.head("a").ok().map(|head| head.next_offset);
     let mut announced = tail();
     let mut applied = apply_by(
@@ -79,7 +79,7 @@ fn import(store: &Store, part: Part) -> Result<Imported, WriteError<CreateFailur
     command::Import::output(Ok(applied.replies.remove(1))).map(|written| written.result)
 }
 
-fn cancel(store: &Store, id: &str) -> Result<(), CreateFailure> {
+fn cancel(store: &Store, id: &str) -> Result<(), CreateError> {
     let mut applied = apply_by(
         store,
         RulesVersion::NEWEST,
@@ -118,15 +118,12 @@ fn new_stream_is_hidden_until_last_part(store: &mut Store) {
     first.is_snapshot = true;
     assert_eq!(import(store, first), Ok(Imported::new(offset(3), false)));
     store.reopen();
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
-    assert_eq!(store.read("a", ReadFrom::Start, ALL), Err(ReadFailure::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
+    assert_eq!(store.read("a", ReadFrom::Start, ALL), Err(ReadError::NotFound));
     assert!(listed_tails(store).is_empty());
-    assert_eq!(store.append("a", text("x")), Err(AppendFailure::NotFound));
+    assert_eq!(store.append("a", text("x")), Err(AppendError::NotFound));
     assert_eq!(store.create("a", text_stream()), Err(BUSY.into()));
-    assert_eq!(
-        store.create("b", fork("a", None, 0)),
-        Err(CreateFailure::SourceNotFound)
-    );
+    assert_eq!(store.create("b", fork("a", None, 0)), Err(CreateError::SourceNotFound));
 
     let mut second = last(part(0, 3, "two"));
     second.close = true;
@@ -149,10 +146,7 @@ fn trimmed_stream_keeps_offsets(store: &mut Store) {
     store.maintain();
     store.reopen();
     assert_eq!(texts(&store.read("a", at(103), ALL).unwrap()), ["two"]);
-    assert_eq!(
-        store.read("a", at(3), ALL),
-        Err(ReadFailure::OffsetTrimmed(offset(100)))
-    );
+    assert_eq!(store.read("a", at(3), ALL), Err(ReadError::OffsetTrimmed(offset(100))));
     assert_eq!(store.head("a").unwrap().total_bytes, 6);
     assert_eq!(store.texts("b"), ["one"]);
 }
@@ -174,7 +168,7 @@ fn repeated_and_early_parts_store_nothing(store: &mut Store) {
     json.content_type = content_type("application/json");
     assert_eq!(
         import(store, json),
-        Err(CreateFailure::ConfigMismatch(Mismatch::ContentType).into())
+        Err(CreateError::ConfigMismatch(Mismatch::ContentType).into())
     );
     import(store, last(part(0, 3, "two"))).unwrap();
     for part in [
@@ -198,7 +192,7 @@ fn completion_hides_parts_and_holds_off_writers(store: &mut Store) {
     store.reopen();
     assert_eq!(store.head("a").as_ref(), Ok(&before));
     assert_eq!(store.texts("a"), ["one"]);
-    assert_eq!(store.read("a", at(6), ALL), Err(ReadFailure::OffsetBeyondTail));
+    assert_eq!(store.read("a", at(6), ALL), Err(ReadError::OffsetBeyondTail));
     assert_eq!(listed_tails(store), [3]);
     assert_eq!(store.create("a", text_stream()).unwrap().next_offset, offset(3));
     assert_eq!(store.append("a", text("x")), Err(BUSY.into()));
@@ -224,7 +218,7 @@ fn existing_stream_is_never_overwritten(store: &mut Store) {
     ] {
         store.created("a", create);
         let refused = import(store, into_current(store, last(part(0, 0, "one"))));
-        assert_eq!(refused, Err(CreateFailure::ConfigMismatch(what).into()));
+        assert_eq!(refused, Err(CreateError::ConfigMismatch(what).into()));
         store.delete("a").unwrap();
     }
     store.created("a", text_stream());
@@ -237,7 +231,7 @@ fn existing_stream_is_never_overwritten(store: &mut Store) {
     store.delete("a").unwrap();
     assert_eq!(
         import(store, last(part(0, 0, "one"))),
-        Err(CreateFailure::NameHeld.into())
+        Err(CreateError::NameHeld.into())
     );
     assert_eq!(store.texts("b"), ["x"]);
 }
@@ -281,7 +275,7 @@ fn completion_of_messages_outlasts_discard(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("one")).unwrap();
     import(store, into_current(store, part(3, 3, "two"))).unwrap();
-    let refusal = CreateFailure::ConfigMismatch(Mismatch::UnfinishedImport);
+    let refusal = CreateError::ConfigMismatch(Mismatch::UnfinishedImport);
     assert_eq!(cancel(store, "id"), Err(refusal.clone()));
     assert_eq!(
         import(store, into_current(store, last(part(6, 6, "x")))),
@@ -296,7 +290,7 @@ fn completion_of_messages_outlasts_discard(store: &mut Store) {
     store.created("b", fork("a", None, 0));
     store.delete("a").unwrap();
     import(store, last(part(9, 12, "end"))).unwrap_err();
-    assert_eq!(store.head("a"), Err(HeadFailure::Gone));
+    assert_eq!(store.head("a"), Err(HeadError::Gone));
 }
 
 fn stalled_completion_yields_to_writers(store: &mut Store) {
@@ -419,5 +413,5 @@ fn earlier_rules_refuse(store: &mut Store) {
     let op = command::Import::new(name("a"), last(part(0, 0, "one"))).into();
     let applied = apply_by(store, RulesVersion::new(7).unwrap(), op);
     assert_eq!(applied.replies[1], Reply::Refused(Refusal::Unsupported));
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
 }

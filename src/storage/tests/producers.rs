@@ -1,6 +1,6 @@
 //! Idempotent producers: every case of protocol section 5.2.1.
 
-use weir_protocol::{Append, AppendFailure, Appended, ProducerAck};
+use weir_protocol::{Append, AppendError, Appended, ProducerAck};
 
 use crate::support::{AppendWords as _, Store, offset, text, text_stream};
 
@@ -16,15 +16,15 @@ crate::suite! {
     recreated_stream_has_no_producers,
 }
 
-fn accepted(next: u64, epoch: u64, seq: u64) -> Result<Appended, AppendFailure> {
+fn accepted(next: u64, epoch: u64, seq: u64) -> Result<Appended, AppendError> {
     acked(next, epoch, seq, false)
 }
 
-fn duplicate(next: u64, epoch: u64, seq: u64) -> Result<Appended, AppendFailure> {
+fn duplicate(next: u64, epoch: u64, seq: u64) -> Result<Appended, AppendError> {
     acked(next, epoch, seq, true)
 }
 
-fn acked(next: u64, epoch: u64, highest_seq: u64, duplicate: bool) -> Result<Appended, AppendFailure> {
+fn acked(next: u64, epoch: u64, highest_seq: u64, duplicate: bool) -> Result<Appended, AppendError> {
     Ok(Appended {
         next_offset: offset(next),
         closed: false,
@@ -38,8 +38,8 @@ fn acked(next: u64, epoch: u64, highest_seq: u64, duplicate: bool) -> Result<App
 
 fn append_checks_epoch_and_sequence(store: &mut Store) {
     store.created("a", text_stream());
-    let gap = |expected, received| Err(AppendFailure::SequenceGap { expected, received });
-    let fenced = |current_epoch| Err(AppendFailure::EpochFenced { current_epoch });
+    let gap = |expected, received| Err(AppendError::SequenceGap { expected, received });
+    let fenced = |current_epoch| Err(AppendError::EpochFenced { current_epoch });
     let table = [
         // An unknown producer must begin with 0, in any epoch.
         ((0, 1), gap(0, 1)),
@@ -53,8 +53,8 @@ fn append_checks_epoch_and_sequence(store: &mut Store) {
         ((0, 0), fenced(1)),
         ((0, 3), fenced(1)),
         // A newer epoch.
-        ((2, 1), Err(AppendFailure::EpochMustStartAtZero)),
-        ((2, 3), Err(AppendFailure::EpochMustStartAtZero)),
+        ((2, 1), Err(AppendError::EpochMustStartAtZero)),
+        ((2, 3), Err(AppendError::EpochMustStartAtZero)),
         ((7, 0), accepted(4, 7, 0)),
         ((1, 3), fenced(7)),
         ((7, 1), accepted(5, 7, 1)),
@@ -110,7 +110,7 @@ fn closing_append_is_deduplicated(store: &mut Store) {
     assert_eq!((again.next_offset, again.closed), (first.next_offset, true));
     let plain = store.append("a", text("y").by("p", 0, 1)).unwrap();
     assert_eq!(plain, again, "the numbers alone tell which write it is");
-    let closed = Err(AppendFailure::Closed { next_offset: offset(2) });
+    let closed = Err(AppendError::Closed { next_offset: offset(2) });
     assert_eq!(
         store.append("a", text("x").by("p", 0, 0)),
         closed,
@@ -137,7 +137,7 @@ fn plain_close_refuses_later_producer_writes(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("x").by("p", 0, 0)).unwrap();
     store.close_stream("a").unwrap();
-    let closed = Err(AppendFailure::Closed { next_offset: offset(1) });
+    let closed = Err(AppendError::Closed { next_offset: offset(1) });
     assert_eq!(store.append("a", Append::close().by("p", 0, 1)), closed);
     assert_eq!(store.append("a", text("x").by("p", 0, 0)), closed);
 }
@@ -152,7 +152,7 @@ fn producer_state_survives_reopen(store: &mut Store) {
     assert_eq!(store.append("a", text("x").by("p", 2, 2)), duplicate(6, 2, 2));
     assert_eq!(
         store.append("a", text("x").by("q", 1, 0)),
-        Err(AppendFailure::EpochFenced { current_epoch: 2 })
+        Err(AppendError::EpochFenced { current_epoch: 2 })
     );
     assert_eq!(store.append("a", text("x").by("p", 2, 3)), accepted(7, 2, 3));
 }

@@ -1,6 +1,6 @@
 //! Reads: limits, whether the tail was reached, and message boundaries.
 
-use weir_protocol::{ReadFailure, ReadFrom};
+use weir_protocol::{ReadError, ReadFrom};
 
 use crate::support::{
     ALL, CreateWords as _, Store, append, at, json, json_messages, json_stream, message, offset, stream, text,
@@ -102,7 +102,7 @@ fn json_read_must_begin_at_message_boundary(store: &mut Store) {
     for position in [1, 2, 4, 5, 7, 8] {
         assert_eq!(
             store.read("a", at(position), ALL),
-            Err(ReadFailure::OffsetInvalid),
+            Err(ReadError::OffsetInvalid),
             "{position}"
         );
     }
@@ -110,8 +110,8 @@ fn json_read_must_begin_at_message_boundary(store: &mut Store) {
 
 fn read_beyond_tail_fails(store: &mut Store) {
     store.created("a", text_stream().with(message("x")));
-    assert_eq!(store.read("a", at(2), ALL), Err(ReadFailure::OffsetBeyondTail));
-    assert_eq!(store.read("b", at(0), ALL), Err(ReadFailure::NotFound));
+    assert_eq!(store.read("a", at(2), ALL), Err(ReadError::OffsetBeyondTail));
+    assert_eq!(store.read("b", at(0), ALL), Err(ReadError::NotFound));
 }
 
 fn read_of_empty_stream_is_at_tail(store: &mut Store) {

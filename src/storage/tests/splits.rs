@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use weir_protocol::{CreateFailure, Lifetime, ListRequest, ReadFrom, Timestamp, slot};
+use weir_protocol::{CreateError, Lifetime, ListRequest, ReadFrom, Timestamp, slot};
 use weir_storage::command::{self, Operation as _, Refusal, Reply, Target, WriteReply};
 use weir_storage::features::retention::{self, Policy, PolicySet, Totals};
 use weir_storage::features::split::{Built, Command, Phase, Plan, SOURCE_MOVED, SlotSet, Step, WRONG_GROUP};
@@ -257,7 +257,7 @@ fn fence_refuses_leaving_slots_until_abort() {
             .try_head(&name(&leaves), parent.store.at())
             .is_none()
     );
-    let refused = Reply::Create(Target::Unchecked.reply(Err(CreateFailure::Fault(SOURCE_MOVED))));
+    let refused = Reply::Create(Target::Unchecked.reply(Err(CreateError::Fault(SOURCE_MOVED))));
     assert_eq!(
         parent.apply(commands::create(name(&stays), fork(&leaves, None, 0))),
         refused

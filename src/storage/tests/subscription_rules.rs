@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use weir_protocol::{HeadFailure, Lifetime, Payload, Timestamp};
+use weir_protocol::{HeadError, Lifetime, Payload, Timestamp};
 use weir_storage::features::subscriptions::{Selection, load};
 use weir_storage::{RulesVersion, command};
 use weir_subscription::{
@@ -247,7 +247,7 @@ impl History {
                 tail: head.next_offset.position(),
                 ..StreamPosition::default()
             },
-            Err(HeadFailure::NotFound | HeadFailure::Gone) => StreamPosition::default(),
+            Err(HeadError::NotFound | HeadError::Gone) => StreamPosition::default(),
             Err(error) => panic!("{error}"),
         };
         if self.one_in(8) {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tempfile::TempDir;
 use weir_protocol::{
-    Append, AppendFailure, Appended, ContentType, Create, CreateFailure, CreateStreamResult, Created, ForkRequest,
-    Lifetime, Offset, Payload, ProducerHeaders, ReadFailure, ReadFrom, ReadResult, StreamFault, StreamName, StreamSeq,
-    Timestamp, WriteResult,
+    Append, AppendError, Appended, ContentType, Create, CreateError, CreateStreamResult, Created, Fault, ForkRequest,
+    Lifetime, Offset, Payload, ProducerHeaders, ReadError, ReadFrom, ReadResult, StreamName, StreamSeq, Timestamp,
+    WriteResult,
 };
 use weir_storage::command::{self, Applied, Batch, Command, Operation};
 use weir_storage::contract::Replication;
@@ -138,7 +138,7 @@ impl Store {
     }
 
     /// Applies a write by the rules that the store has. The contract's methods would raise those to the newest.
-    fn write<T, E: From<StreamFault>>(&self, write: impl Operation<Output = WriteResult<T, E>>) -> Result<T, E> {
+    fn write<T, E: From<Fault>>(&self, write: impl Operation<Output = WriteResult<T, E>>) -> Result<T, E> {
         Ok(self.run(write).map_err(command::unconditional)?.result)
     }
 
@@ -148,11 +148,11 @@ impl Store {
         O::output(
             applied
                 .map(|mut applied| applied.replies.remove(0))
-                .map_err(StreamFault::from),
+                .map_err(Fault::from),
         )
     }
 
-    pub(crate) fn create(&self, name: &str, create: Create) -> Result<Created, CreateFailure> {
+    pub(crate) fn create(&self, name: &str, create: Create) -> Result<Created, CreateError> {
         self.write(command::Create::new(self::name(name), create))
     }
 
@@ -163,23 +163,23 @@ impl Store {
         created
     }
 
-    pub(crate) fn append(&self, name: &str, append: Append) -> Result<Appended, AppendFailure> {
+    pub(crate) fn append(&self, name: &str, append: Append) -> Result<Appended, AppendError> {
         self.write(command::Append::new(self::name(name), append))
     }
 
-    pub(crate) fn close_stream(&self, name: &str) -> Result<Appended, AppendFailure> {
+    pub(crate) fn close_stream(&self, name: &str) -> Result<Appended, AppendError> {
         self.append(name, Append::close())
     }
 
-    pub(crate) fn delete(&self, name: &str) -> Result<(), weir_protocol::DeleteFailure> {
+    pub(crate) fn delete(&self, name: &str) -> Result<(), weir_protocol::DeleteError> {
         self.write(command::Delete::new(self::name(name)))
     }
 
-    pub(crate) fn head(&self, name: &str) -> Result<weir_protocol::StreamMetadata, weir_protocol::HeadFailure> {
+    pub(crate) fn head(&self, name: &str) -> Result<weir_protocol::StreamMetadata, weir_protocol::HeadError> {
         head(&**self.storage(), &self::name(name), self.at())
     }
 
-    pub(crate) fn read(&self, name: &str, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadFailure> {
+    pub(crate) fn read(&self, name: &str, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadError> {
         read(&**self.storage(), &self::name(name), from, max_bytes, self.at())
     }
 
@@ -212,7 +212,7 @@ pub(crate) fn head(
     storage: &dyn Storage,
     name: &StreamName,
     now: Moment,
-) -> Result<weir_protocol::StreamMetadata, weir_protocol::HeadFailure> {
+) -> Result<weir_protocol::StreamMetadata, weir_protocol::HeadError> {
     Ok(storage.head(name, now)?.value)
 }
 
@@ -223,7 +223,7 @@ pub(crate) fn read(
     from: ReadFrom,
     max_bytes: u64,
     now: Moment,
-) -> Result<ReadResult, ReadFailure> {
+) -> Result<ReadResult, ReadError> {
     Ok(storage
         .read_tiered(name, from, max_bytes, now, &Blocks::default())?
         .value)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use weir_protocol::{CreateFailure, Feature, Offset, ReadFailure, ReadFrom, ReadResult, StreamName};
+use weir_protocol::{CreateError, Feature, Offset, ReadError, ReadFrom, ReadResult, StreamName};
 use weir_storage::command::{self, Batch, Refusal, Reply, Target};
 use weir_storage::features::tier::{
     self, Block, Blocks, BoundaryQuery, Command, Extent, ObjectId, Pack, Publish, Recall, Salvage, TIERED, Update,
@@ -206,7 +206,7 @@ impl Tiered {
         self.command(|command| command.forget = dead);
     }
 
-    pub(crate) fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadFailure> {
+    pub(crate) fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadError> {
         let mut blocks = Blocks::default();
         loop {
             let result = self
@@ -253,7 +253,7 @@ fn check_local_boundary(plain: &Store, tiered: &Store, stream: &str) {
 }
 
 /// A result without the way in which it is cut into runs.
-fn flat(result: Result<ReadResult, ReadFailure>) -> Result<(Vec<String>, ReadResult), ReadFailure> {
+fn flat(result: Result<ReadResult, ReadError>) -> Result<(Vec<String>, ReadResult), ReadError> {
     result.map(|result| {
         (
             texts(&result),
@@ -378,7 +378,7 @@ fn run(rules: RulesVersion, steps: Vec<Step>) {
                 };
                 let (stream, create) = (name(NAMES[stream]), fork(NAMES[source], Some(base.position()), 0));
                 let mut reply = tiered.apply(commands::create(stream.clone(), create.clone()));
-                if reply == Reply::Create(Target::Unchecked.reply(Err(CreateFailure::Elsewhere))) {
+                if reply == Reply::Create(Target::Unchecked.reply(Err(CreateError::Elsewhere))) {
                     let found = ResolvedOrigin::Boundary(Boundary { source_id, base });
                     reply = tiered.apply(commands::create_resolved(stream.clone(), create.clone(), found));
                 }

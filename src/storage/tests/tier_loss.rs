@@ -1,7 +1,7 @@
 //! What a store records about its bucket: the location, lineages, and lost extents with their readers and their repair.
 
 use bytes::Bytes;
-use weir_protocol::{ReadFailure, ReadFrom, StreamFault};
+use weir_protocol::{Fault, ReadError, ReadFrom};
 use weir_storage::RulesVersion;
 use weir_storage::command::{Refusal, Reply};
 use weir_storage::features::tier::{self, BucketState, Extent, Salvage};
@@ -51,7 +51,7 @@ fn lose(tiered: &mut Tiered, extents: &[Extent]) {
 /// The start of the lost data and the position to resume at, as a failed read reports them.
 fn damage(tiered: &Tiered, stream: &str, from: u64) -> (u64, u64) {
     match tiered.read(&name(stream), at(from), ALL) {
-        Err(ReadFailure::Fault(StreamFault::Damaged { from, resume, .. })) => {
+        Err(ReadError::Fault(Fault::Damaged { from, resume, .. })) => {
             (from.unwrap().position(), resume.unwrap().position())
         }
         other => panic!("{:?}", other.map(|result| result.next_offset)),

@@ -1,7 +1,7 @@
 //! What trims free and keep, and the precision of age limits. `model/` has random histories.
 
 use bytes::Bytes;
-use weir_protocol::{CreateFailure, Lifetime, ReadFailure, Retention, Timestamp, Window};
+use weir_protocol::{CreateError, Lifetime, ReadError, Retention, Timestamp, Window};
 use weir_storage::command::{self, Refusal, Reply, Retain, Target};
 use weir_storage::features::retention::{self, Command, Limits, Policy, PolicySet, Sweep, UsageQuery};
 use weir_storage::features::tier::Blocks;
@@ -94,7 +94,7 @@ fn trim_keeps_only_pinned_ranges(store: &mut Store) {
     trim(store, "s", 200_000);
     assert_eq!(
         store.create("late", fork("s", Some(7), 0)),
-        Err(CreateFailure::ForkOffsetTrimmed(offset(200_000)))
+        Err(CreateError::ForkOffsetTrimmed(offset(200_000)))
     );
     store.created("late", fork("s", Some(250_000), 0));
     trim(store, "s", 450_000);
@@ -104,7 +104,7 @@ fn trim_keeps_only_pinned_ranges(store: &mut Store) {
     assert!(store.texts("late") == messages[4..5] && store.texts("s") == messages[9..]);
     assert_eq!(
         store.read("s", at(200_000), ALL),
-        Err(ReadFailure::OffsetTrimmed(offset(450_000)))
+        Err(ReadError::OffsetTrimmed(offset(450_000)))
     );
     if store.kind == Kind::File {
         assert!(store.files().iter().map(|(_, bytes)| bytes.len()).sum::<usize>() < 110_000);
@@ -300,7 +300,7 @@ fn fetch_after_release_reports_no_damage() {
     settle(&mut store);
     assert_eq!(
         store.replica().fetch(&range, earliest, ALL, &Blocks::default()),
-        Err(ReadFailure::NotFound)
+        Err(ReadError::NotFound)
     );
     assert_eq!((store.storage().damage(), stored(&store)), (None, 0));
 }

@@ -1,7 +1,7 @@
 //! Changes between versions of the rules, and stores with a version that this program does not know.
 
 use weir_protocol::reason::{FaultReason, Mismatch};
-use weir_protocol::{CreateFailure, CreateStreamResult, HeadFailure, Lifetime, StreamFault, Timestamp};
+use weir_protocol::{CreateError, CreateStreamResult, Fault, HeadError, Lifetime, Timestamp};
 use weir_storage::command::{Expired, Reply, WriteReply};
 use weir_storage::{MAX_FORK_DEPTH, Moment, RulesVersion, StorageError};
 
@@ -80,7 +80,7 @@ fn wrong_wall_clock_has_no_lasting_effect(store: &mut Store) {
     store.append("old", text("x")).unwrap();
     store.wall_ahead = 0;
     store.pass_seconds(2);
-    assert_eq!(store.head("short"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("short"), Err(HeadError::NotFound));
     let in_an_hour = Lifetime::ExpiresAt(BEGIN.plus_seconds(3600));
     store.created("hour", text_stream().lasting(in_an_hour));
     store.append("hour", text("more")).unwrap();
@@ -94,15 +94,13 @@ fn wrong_wall_clock_has_no_lasting_effect(store: &mut Store) {
 
 fn create_keeps_stream_with_unconfirmed_expiry(store: &mut Store) {
     let until = |seconds| text_stream().lasting(Lifetime::ExpiresAt(BEGIN.plus_seconds(seconds)));
-    let unsettled = Err(CreateFailure::Fault(StreamFault::Unavailable(
-        FaultReason::UnsettledEnd,
-    )));
+    let unsettled = Err(CreateError::Fault(Fault::Unavailable(FaultReason::UnsettledEnd)));
     upgrade(store, 4);
     store.created("hour", until(3600));
     store.append("hour", text("x")).unwrap();
     // The clock is a day ahead, and nobody confirms that.
     (store.wall_ahead, store.doubt_ms) = (86_400_000, 86_400_000);
-    assert_eq!(store.head("hour"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("hour"), Err(HeadError::NotFound));
     assert_eq!(
         store.create("hour", until(3600)).unwrap().status,
         CreateStreamResult::AlreadyExists
@@ -114,7 +112,7 @@ fn create_keeps_stream_with_unconfirmed_expiry(store: &mut Store) {
     assert_eq!(store.texts("hour"), ["x"]);
     assert_eq!(
         store.create("hour", text_stream()),
-        Err(CreateFailure::ConfigMismatch(Mismatch::Lifetime))
+        Err(CreateError::ConfigMismatch(Mismatch::Lifetime))
     );
 }
 
@@ -178,13 +176,13 @@ fn ttl_uses_steady_clock_and_expires_at_wall_clock(store: &mut Store) {
     assert_eq!((has_due(9, 9), has_due(10, 0), has_due(0, 10)), (false, true, true));
     store.wall_ahead = 10_000;
     assert_eq!(sweep(store), 1);
-    assert_eq!(store.head("instant"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("instant"), Err(HeadError::NotFound));
     store.wall_ahead = -3_600_000;
     store.reopen();
     store.pass_seconds(9);
     assert_eq!((sweep(store), store.head("ttl").is_ok()), (0, true));
     store.pass_seconds(1);
-    assert_eq!((sweep(store), store.head("ttl")), (1, Err(HeadFailure::NotFound)));
+    assert_eq!((sweep(store), store.head("ttl")), (1, Err(HeadError::NotFound)));
 }
 
 fn ttls_from_before_upgrade_expire(store: &mut Store) {
@@ -221,7 +219,7 @@ fn endless_ttl_does_not_block_sweep(store: &mut Store) {
             other => panic!("{other:?}"),
         })
         .sum();
-    assert_eq!((removed, store.head("short")), (1, Err(HeadFailure::NotFound)));
+    assert_eq!((removed, store.head("short")), (1, Err(HeadError::NotFound)));
     assert!(!store.storage().has_due(cutoff).unwrap());
     assert!(store.head("before").is_ok() && store.head("after").is_ok());
 }
@@ -243,7 +241,7 @@ fn long_fork_chain_is_removed_over_several_commands(store: &mut Store) {
     let memtable = |store: &Store| {
         names
             .iter()
-            .filter(|each| store.head(each) == Err(HeadFailure::Gone))
+            .filter(|each| store.head(each) == Err(HeadError::Gone))
             .count()
     };
     assert_eq!(memtable(store), LENGTH - 1001);
@@ -273,10 +271,7 @@ fn fork_depth_is_limited_from_version_4() {
             .all(|reply| matches!(reply, Reply::Create(WriteReply { result: Ok(_), .. })))
     );
     store.reopen();
-    assert_eq!(
-        store.create("more", create(longest + 1)),
-        Err(CreateFailure::ForkTooDeep)
-    );
+    assert_eq!(store.create("more", create(longest + 1)), Err(CreateError::ForkTooDeep));
     store.create("beside", create(longest)).unwrap();
 }
 

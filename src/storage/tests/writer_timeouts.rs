@@ -3,8 +3,7 @@
 use weir_protocol::import::Part;
 use weir_protocol::reason::Mismatch;
 use weir_protocol::{
-    Append, AppendFailure, Create, CreateFailure, CreateStreamResult, Created, HeadFailure, Lifetime, TailEvent,
-    Timestamp,
+    Append, AppendError, Create, CreateError, CreateStreamResult, Created, HeadError, Lifetime, TailEvent, Timestamp,
 };
 use weir_storage::RulesVersion;
 use weir_storage::command::{self, Command, Refusal, Reply};
@@ -38,14 +37,14 @@ fn apply_by(store: &Store, rules: RulesVersion, command: Command) -> Reply {
     store.apply(vec![commands::upgrade(rules), command]).replies.remove(1)
 }
 
-fn apply_create(store: &Store, command: Command) -> Result<Created, CreateFailure> {
+fn apply_create(store: &Store, command: Command) -> Result<Created, CreateError> {
     match apply_by(store, RulesVersion::NEWEST, command) {
         Reply::Create(write) => write.result,
         other => panic!("{other:?}"),
     }
 }
 
-fn create(store: &Store, stream: &str, create: Create, seconds: u64) -> Result<Created, CreateFailure> {
+fn create(store: &Store, stream: &str, create: Create, seconds: u64) -> Result<Created, CreateError> {
     let mut create = command::Create::new(name(stream), create);
     create.writer_timeout = Some(seconds);
     apply_create(store, create.into())
@@ -93,7 +92,7 @@ fn closes_at_deadline_and_not_before(store: &mut Store) {
     store.reopen();
     assert_eq!(state(store, "a"), (true, true));
     for append in [text("y"), keep_alive()] {
-        assert_eq!(store.append("a", append), Err(AppendFailure::Closed { next_offset }));
+        assert_eq!(store.append("a", append), Err(AppendError::Closed { next_offset }));
     }
     assert_eq!(store.texts("a"), ["x"]);
 }
@@ -124,7 +123,7 @@ fn regular_close_is_not_abandoned(store: &mut Store) {
 }
 
 fn repeated_create_keeps_timeout(store: &mut Store) {
-    let mismatch = Err(CreateFailure::ConfigMismatch(Mismatch::WriterTimeout));
+    let mismatch = Err(CreateError::ConfigMismatch(Mismatch::WriterTimeout));
     create(store, "a", text_stream(), SECONDS).unwrap();
     assert_eq!(create(store, "a", text_stream(), SECONDS + 1), mismatch);
     let confirmed = store.create("a", text_stream()).unwrap();
@@ -165,7 +164,7 @@ fn expiry_comes_before_or_after(store: &mut Store) {
             }
             let left_ms = if seconds > SECONDS { seconds - SECONDS } else { seconds } * 1000;
             assert_eq!(sweep_after(store, left_ms), [TailEvent::Gone], "{lifetime:?}");
-            assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
+            assert_eq!(store.head("a"), Err(HeadError::NotFound));
         }
     }
 }
@@ -270,5 +269,5 @@ fn earlier_rules_refuse_start_timeout(store: &mut Store) {
     let op = waiting("a", text_stream(), START_SECONDS);
     let reply = apply_by(store, RulesVersion::new(8).unwrap(), op);
     assert_eq!(reply, Reply::Refused(Refusal::Unsupported));
-    assert_eq!(store.head("a"), Err(HeadFailure::NotFound));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
 }

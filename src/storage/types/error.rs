@@ -4,7 +4,7 @@ use std::path::Path;
 
 use thiserror::Error;
 use weir_protocol::invariant::Violation;
-use weir_protocol::{Offset, StreamFault};
+use weir_protocol::{Fault, Offset};
 
 /// A backend failed. The operation had no effect. After a write has failed with any error but
 /// [`StorageError::Full`], the store refuses writes until it is opened again.
@@ -91,7 +91,7 @@ impl StorageError {
     }
 }
 
-impl From<StorageError> for StreamFault {
+impl From<StorageError> for Fault {
     fn from(error: StorageError) -> Self {
         match error {
             StorageError::Full => Self::StorageFull,

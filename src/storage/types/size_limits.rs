@@ -1,11 +1,11 @@
 //! Limits on the size of a store and of its streams.
 
-use weir_protocol::{StreamFault, StreamName};
+use weir_protocol::{Fault, StreamName};
 
 /// How many bytes of messages a store takes. The default has no limits.
 ///
 /// A stream counts with its own messages: without those that it has inherited, and with those that it keeps only for its forks. A
-/// JSON message has one more byte. A write beyond a limit is refused whole, with [`StreamFault::QuotaExceeded`]. Its
+/// JSON message has one more byte. A write beyond a limit is refused whole, with [`Fault::QuotaExceeded`]. Its
 /// `prefix` is `/` if the write is beyond the total, and otherwise the stream's name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -36,7 +36,7 @@ pub struct Room {
 
 impl Room {
     /// Fails unless a stream of `stream_bytes` may grow by `added_bytes`. A store beyond its limits still takes a close.
-    pub(crate) fn check(self, name: &StreamName, stream_bytes: u64, added_bytes: u64) -> Result<(), StreamFault> {
+    pub(crate) fn check(self, name: &StreamName, stream_bytes: u64, added_bytes: u64) -> Result<(), Fault> {
         let uses = [
             ("/", self.limits.total_bytes, self.stored_bytes),
             (name.as_str(), self.limits.stream_bytes, stream_bytes),
@@ -46,7 +46,7 @@ impl Room {
                 && added_bytes > limit.saturating_sub(used_bytes)
             {
                 let prefix = prefix.to_owned();
-                return Err(StreamFault::QuotaExceeded {
+                return Err(Fault::QuotaExceeded {
                     prefix,
                     limit,
                     unit: "bytes",

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{StreamFault, StreamName, slot};
+use weir_protocol::{Fault, StreamName, slot};
 
 use super::retention::Totals;
 use super::slots::SlotSet;
 
 /// The group does not own the slot, or refuses such commands in this phase of a split. Nothing was done.
-pub const WRONG_GROUP: StreamFault = FaultReason::WrongGroup.fault();
+pub const WRONG_GROUP: Fault = FaultReason::WrongGroup.fault();
 
 /// The group owns a new fork's slot, but no longer its source's. Nothing was done.
-pub const SOURCE_MOVED: StreamFault = FaultReason::SourceMoved.fault();
+pub const SOURCE_MOVED: Fault = FaultReason::SourceMoved.fault();
 
 /// Which slots a store serves. It is empty in a group that was never part of a split.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -217,12 +217,12 @@ impl Ownership {
     }
 
     /// Fails unless the store serves this stream.
-    pub fn check(&self, name: &str) -> Result<(), StreamFault> {
+    pub fn check(&self, name: &str) -> Result<(), Fault> {
         if self.owns(name) { Ok(()) } else { Err(WRONG_GROUP) }
     }
 
     /// Fails unless the store has all slots that this version of the routing table gives its group.
-    pub fn check_all(&self, table_version: u64) -> Result<(), StreamFault> {
+    pub fn check_all(&self, table_version: u64) -> Result<(), Fault> {
         let has_all = self.phase() != Some(Phase::Fenced) && table_version >= self.table_version;
         if has_all { Ok(()) } else { Err(WRONG_GROUP) }
     }

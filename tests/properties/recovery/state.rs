@@ -1,7 +1,7 @@
 //! Everything that clients can see of a store.
 
 use bytes::Bytes;
-use weir_protocol::{HeadFailure, ReadFailure, ReadFrom, StreamFault, StreamMetadata, StreamName, Timestamp};
+use weir_protocol::{Fault, HeadError, ReadError, ReadFrom, StreamMetadata, StreamName, Timestamp};
 use weir_storage::features::tier::Blocks;
 use weir_storage::{Storage, StorageError};
 
@@ -19,8 +19,8 @@ pub(super) struct State {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StreamState {
-    head: Result<StreamMetadata, HeadFailure>,
-    content: Result<Content, ReadFailure>,
+    head: Result<StreamMetadata, HeadError>,
+    content: Result<Content, ReadError>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -68,13 +68,13 @@ impl State {
 
 impl StreamState {
     fn agrees_with(&self, was: &Self) -> bool {
-        let head_fails = matches!(self.head, Err(HeadFailure::Fault(StreamFault::Storage(_))));
-        let content_fails = matches!(self.content, Err(ReadFailure::Fault(StreamFault::Storage(_))));
+        let head_fails = matches!(self.head, Err(HeadError::Fault(Fault::Storage(_))));
+        let content_fails = matches!(self.content, Err(ReadError::Fault(Fault::Storage(_))));
         (head_fails || self.head == was.head) && (content_fails || self.content == was.content)
     }
 }
 
-fn content(store: &dyn Storage, name: &StreamName) -> Result<Content, ReadFailure> {
+fn content(store: &dyn Storage, name: &StreamName) -> Result<Content, ReadError> {
     let mut content = Content {
         bytes: Vec::new(),
         lengths: Vec::new(),

@@ -9,7 +9,7 @@
 //! - JSON: an error.
 
 use weir_protocol::api::HeldRead;
-use weir_protocol::{ContentType, Offset, Read, ReadFailure, ReadFrom, StreamFault, StreamName};
+use weir_protocol::{ContentType, Fault, Offset, Read, ReadError, ReadFrom, StreamName};
 
 use super::catch_up::{IncarnationReader, RECREATED};
 use crate::state::App;
@@ -20,7 +20,7 @@ fn is_binary(content_type: &ContentType) -> bool {
 }
 
 /// Executes a request's first read, from a message boundary if the stream is binary.
-pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<HeldRead, ReadFailure> {
+pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<HeldRead, ReadError> {
     let result = app.streams().read(&app.client, name, read).await;
     let ReadFrom::At(offset) = read.from else {
         return result;
@@ -41,7 +41,7 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Hel
             let small = (data.stored_bytes() <= read.max_bytes).then_some(data);
             let from = match reader.round_down(offset, earliest).await {
                 // The client resumes after a damaged range, or at the offset of a concurrent trim.
-                Err(ReadFailure::Fault(StreamFault::Damaged { .. }) | ReadFailure::OffsetTrimmed(_)) => offset,
+                Err(ReadError::Fault(Fault::Damaged { .. }) | ReadError::OffsetTrimmed(_)) => offset,
                 boundary => boundary?,
             };
             match small {
@@ -53,11 +53,11 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Hel
             }
         }
         // The offset may be one past the tail.
-        Err(ReadFailure::OffsetBeyondTail) => {
+        Err(ReadError::OffsetBeyondTail) => {
             let before = offset.position().checked_sub(1).and_then(Offset::new);
-            match read_from(before.ok_or(ReadFailure::OffsetBeyondTail)?).await? {
+            match read_from(before.ok_or(ReadError::OffsetBeyondTail)?).await? {
                 data if is_binary(&data.content_type) => Ok(data),
-                _ => Err(ReadFailure::OffsetBeyondTail),
+                _ => Err(ReadError::OffsetBeyondTail),
             }
         }
         result => result,

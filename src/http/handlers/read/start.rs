@@ -3,7 +3,7 @@
 use http::HeaderMap;
 use weir_protocol::api::HeldRead;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, Described, Incarnation, Offset, Read, ReadFailure, ReadFrom, ReadResult, headers};
+use weir_protocol::{Consistency, Described, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, headers};
 
 use super::message_boundary;
 use super::query::ReadRequest;
@@ -85,7 +85,7 @@ impl ReadRequest {
         let actual = match &result {
             Ok(result) => result.incarnation,
             // An offset of another incarnation need not exist in this one.
-            Err(ReadFailure::OffsetBeyondTail | ReadFailure::OffsetInvalid | ReadFailure::OffsetTrimmed(_)) => {
+            Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid | ReadError::OffsetTrimmed(_)) => {
                 let stream = app
                     .streams()
                     .head(&app.client, &self.name, Consistency::Linearizable)
@@ -106,10 +106,10 @@ fn is_offset_error(problem: &Problem) -> bool {
 
 /// Whether the result of an eventual read may come from a replica that does not have this incarnation yet. An error does not
 /// say which incarnation it is about.
-pub(crate) fn may_be_stale(result: &Result<HeldRead, ReadFailure>, incarnation: Incarnation) -> bool {
+pub(crate) fn may_be_stale(result: &Result<HeldRead, ReadError>, incarnation: Incarnation) -> bool {
     match result {
         Ok(result) => result.incarnation != incarnation,
-        Err(ReadFailure::Fault(_)) => false,
+        Err(ReadError::Fault(_)) => false,
         Err(_) => true,
     }
 }

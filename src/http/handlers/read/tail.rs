@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use weir_protocol::api::HeldRead;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, Described, Offset, Read, ReadFailure, ReadFrom, ReadResult};
+use weir_protocol::{Consistency, Described, Offset, Read, ReadError, ReadFrom, ReadResult};
 
 use super::catch_up::{IncarnationReader, Limits};
 use super::live::half_closed;
@@ -62,9 +62,9 @@ async fn count_and_read(app: &App, request: &ReadRequest, tail: Tail, chunk_byte
         let end = find_end(app, request, tail).await?;
         match read_before(app, request, tail, end, chunk_bytes).await {
             // A concurrent trim removed counted messages. Others may remain, so count again.
-            Err(ReadFailure::OffsetTrimmed(_)) => {}
+            Err(ReadError::OffsetTrimmed(_)) => {}
             // Boundaries that were just found can only be wrong in another incarnation.
-            Err(ReadFailure::OffsetInvalid) => return Err(FaultReason::Recreated.fault().into()),
+            Err(ReadError::OffsetInvalid) => return Err(FaultReason::Recreated.fault().into()),
             result => return Ok(result?),
         }
     }
@@ -100,7 +100,7 @@ async fn read_before(
     tail: Tail,
     mut end: Described<ReadResult>,
     chunk_bytes: u64,
-) -> Result<Counted, ReadFailure> {
+) -> Result<Counted, ReadError> {
     let reader = IncarnationReader {
         app,
         name: &request.name,
@@ -142,7 +142,7 @@ async fn page_start(
     end: &Described<ReadResult>,
     messages: u64,
     limits: Limits,
-) -> Result<Offset, ReadFailure> {
+) -> Result<Offset, ReadError> {
     let earliest = end.window.earliest;
     let end = end.next_offset;
     let counted = messages.min(limits.max_messages.unwrap_or(u64::MAX));

@@ -10,7 +10,7 @@ use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::reason::Mismatch;
 use weir_protocol::validity::check_fork_offsets;
 use weir_protocol::{
-    Consistency, ContentType, Create, CreateFailure, CreateStreamResult, Created, ForkRequest, HeadFailure, Lifetime,
+    Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest, HeadError, Lifetime,
     Offset, Payload, Precondition, ReadFrom, StreamName, WriteOptions, Written, headers,
 };
 
@@ -221,11 +221,11 @@ async fn frame(
 async fn preferred_error(app: &App, name: &StreamName, content_type: &ContentType, problem: Problem) -> Problem {
     match app.streams().head(&app.client, name, Consistency::Linearizable).await {
         Ok(stream) if !stream.content_type.same_media_type(content_type) => {
-            CreateFailure::ConfigMismatch(Mismatch::ContentType).into()
+            CreateError::ConfigMismatch(Mismatch::ContentType).into()
         }
-        Err(HeadFailure::Gone) => CreateFailure::NameHeld.into(),
-        Err(HeadFailure::Fault(fault)) => fault.into(),
-        Ok(_) | Err(HeadFailure::NotFound) => problem,
+        Err(HeadError::Gone) => CreateError::NameHeld.into(),
+        Err(HeadError::Fault(fault)) => fault.into(),
+        Ok(_) | Err(HeadError::NotFound) => problem,
     }
 }
 
@@ -234,14 +234,14 @@ async fn preferred_error(app: &App, name: &StreamName, content_type: &ContentTyp
 async fn inherited_type(app: &App, name: &StreamName, source: &StreamName) -> Result<ContentType, Problem> {
     let source_error = match app.streams().head(&app.client, source, Consistency::Linearizable).await {
         Ok(metadata) => return Ok(metadata.value.content_type),
-        Err(HeadFailure::NotFound) => CreateFailure::SourceNotFound,
-        Err(HeadFailure::Gone) => CreateFailure::SourceGone,
-        Err(HeadFailure::Fault(fault)) => return Err(fault.into()),
+        Err(HeadError::NotFound) => CreateError::SourceNotFound,
+        Err(HeadError::Gone) => CreateError::SourceGone,
+        Err(HeadError::Fault(fault)) => return Err(fault.into()),
     };
     match app.streams().head(&app.client, name, Consistency::Linearizable).await {
         Ok(metadata) => Ok(metadata.value.content_type),
-        Err(HeadFailure::NotFound | HeadFailure::Gone) => Err(source_error.into()),
-        Err(HeadFailure::Fault(fault)) => Err(fault.into()),
+        Err(HeadError::NotFound | HeadError::Gone) => Err(source_error.into()),
+        Err(HeadError::Fault(fault)) => Err(fault.into()),
     }
 }
 

@@ -6,7 +6,7 @@ use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use weir_protocol::import::{IMPORT_ROOT, MAX_ID_BYTES, Part};
 use weir_protocol::reason::Mismatch;
-use weir_protocol::{CreateFailure, Offset, WriteError, headers};
+use weir_protocol::{CreateError, Offset, WriteError, headers};
 
 use super::{create, framing, retention, writer_timeout};
 use crate::admission::body::Incoming;
@@ -67,11 +67,11 @@ async fn import(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
 }
 
 /// A part has preconditions that its sender has not spelled out, so the usual details would mislead.
-fn explain(error: WriteError<CreateFailure>, is_first: bool, creates: bool) -> Problem {
+fn explain(error: WriteError<CreateError>, is_first: bool, creates: bool) -> Problem {
     let detail = match error {
         WriteError::Unmet(_) if !is_first => "there is no such import: it was finished or discarded, or never begun",
         WriteError::Unmet(_) if creates => "the stream already exists; to import into it, send its Stream-Incarnation",
-        WriteError::Failed(CreateFailure::ConfigMismatch(Mismatch::SequenceNumbers)) => {
+        WriteError::Failed(CreateError::ConfigMismatch(Mismatch::SequenceNumbers)) => {
             let detail = "the stream's writers use Producer-Id or Stream-Seq, so a resend of the imported messages \
                  would be stored twice; use another name";
             return Problem::new(Code::StreamExists, detail);
@@ -86,7 +86,7 @@ pub(crate) async fn cancel(app: &App, request: &Parts) -> Result<Response, Probl
     let id = parse_id(&request.headers)?;
     match app.streams().cancel_import(&app.client, &name, id).await {
         Ok(()) => {}
-        Err(CreateFailure::ConfigMismatch(_)) => {
+        Err(CreateError::ConfigMismatch(_)) => {
             let detail =
                 "an import into a stream with messages or forks cannot be cancelled: finish it, or delete the stream";
             return Err(Problem::new(Code::StreamExists, detail));

@@ -1,8 +1,8 @@
 //! Full and failing disks.
 
 use weir_protocol::{
-    Append, AppendFailure, ContentType, Create, CreateFailure, Lifetime, Payload, ReadFrom, StreamFault, StreamName,
-    Timestamp, WriteResult,
+    Append, AppendError, ContentType, Create, CreateError, Fault, Lifetime, Payload, ReadFrom, StreamName, Timestamp,
+    WriteResult,
 };
 
 use super::disk::faults::{set_space, set_sync_fails};
@@ -34,7 +34,7 @@ impl Store {
         Self { dir, storage }
     }
 
-    fn create(&self, stream: &str) -> Result<weir_protocol::Created, CreateFailure> {
+    fn create(&self, stream: &str) -> Result<weir_protocol::Created, CreateError> {
         let create = Create {
             content_type: Some(text_plain()),
             lifetime: Lifetime::Forever,
@@ -45,18 +45,18 @@ impl Store {
         self.write(command::Create::new(name(stream), create))
     }
 
-    fn append(&self, stream: &str, bytes: usize) -> Result<weir_protocol::Appended, AppendFailure> {
+    fn append(&self, stream: &str, bytes: usize) -> Result<weir_protocol::Appended, AppendError> {
         self.write(command::Append::new(name(stream), append(bytes)))
     }
 
     /// One durable batch. The contract's methods would add an upgrade and housekeeping, which write too.
-    fn write<T, E: From<StreamFault>, O: Operation<Output = WriteResult<T, E>>>(&self, operation: O) -> Result<T, E> {
+    fn write<T, E: From<Fault>, O: Operation<Output = WriteResult<T, E>>>(&self, operation: O) -> Result<T, E> {
         let batch = Batch {
             durable: true,
             ..Batch::of([operation], NOW.into())
         };
         let reply = self.storage.apply(batch).map(|mut applied| applied.replies.remove(0));
-        Ok(O::output(reply.map_err(StreamFault::from))
+        Ok(O::output(reply.map_err(Fault::from))
             .map_err(command::unconditional)?
             .result)
     }
@@ -111,7 +111,7 @@ fn lazy(stream: &str, bytes: usize) -> Batch {
     Batch::of([command::Append::new(name(stream), append(bytes))], NOW.into())
 }
 
-const FULL: Result<weir_protocol::Appended, AppendFailure> = Err(AppendFailure::Fault(StreamFault::StorageFull));
+const FULL: Result<weir_protocol::Appended, AppendError> = Err(AppendError::Fault(Fault::StorageFull));
 
 #[test]
 fn trash_keeps_files_of_others() {
@@ -219,14 +219,12 @@ fn failed_sync_stops_all_writes() {
     set_sync_fails(true);
     assert!(matches!(
         store.append("a", 5),
-        Err(AppendFailure::Fault(StreamFault::Storage(_)))
+        Err(AppendError::Fault(Fault::Storage(_)))
     ));
     assert_eq!(store.length("a"), 10, "readers see nothing of it");
     set_sync_fails(false);
     let refused = store.append("a", 5);
-    assert!(
-        matches!(refused, Err(AppendFailure::Fault(StreamFault::Storage(text))) if text.contains("failed earlier"))
-    );
+    assert!(matches!(refused, Err(AppendError::Fault(Fault::Storage(text))) if text.contains("failed earlier")));
     assert!(matches!(store.storage.checkpoint(), Err(StorageError::Failed(_))));
     assert_eq!(store.length("a"), 10);
     // The batch may or may not be there. Nothing else is in doubt.
@@ -287,7 +285,7 @@ fn exhausted_ids_and_sequence_numbers_are_refused() {
         dir,
     };
     let used_up = store.create("a");
-    assert!(matches!(used_up, Err(CreateFailure::Fault(StreamFault::Storage(text))) if text.contains("used up")));
+    assert!(matches!(used_up, Err(CreateError::Fault(Fault::Storage(text))) if text.contains("used up")));
     let dir = tempfile::tempdir().unwrap();
     drop(super::redo::Redo::begin(dir.path(), u64::MAX, &meta(1)).unwrap());
     assert!(matches!(open(&dir), Err(StorageError::Damaged(_))));

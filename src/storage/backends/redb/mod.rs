@@ -58,7 +58,7 @@ use std::sync::Arc;
 
 use ::redb::{Builder, Database, ReadableTable as _, TableHandle as _};
 use bytes::Bytes;
-use weir_protocol::{HasFault, StreamFault, StreamName};
+use weir_protocol::{AsFault, Fault, StreamName};
 
 pub use self::child::{ChildProgress, ChildStore};
 pub use self::chunk::ExportVerifier;
@@ -162,7 +162,7 @@ impl RedbStorage {
     }
 
     /// Like [`Self::serve`], but never waits for the disk. Faults are left to `serve`, which records damage.
-    fn try_serve<T, E: HasFault>(
+    fn try_serve<T, E: AsFault>(
         &self,
         stream: &StreamName,
         read: impl FnOnce(&Snapshot<CachedView>) -> Option<Result<T, E>>,
@@ -178,7 +178,7 @@ impl RedbStorage {
     }
 
     /// Fails if a split has moved the stream away. Called after a read: if the store still owns the stream, so did the view.
-    fn require_ownership(&self, stream: Option<&StreamName>) -> Result<(), StreamFault> {
+    fn require_ownership(&self, stream: Option<&StreamName>) -> Result<(), Fault> {
         match stream {
             Some(stream) => self.store.ownership().check(stream.as_str()),
             None => Ok(()),
@@ -312,7 +312,7 @@ impl Backend for RedbStorage {
         self.store.write(|writer| Ok(writer.rules))
     }
 
-    fn serve<T, E: HasFault>(
+    fn serve<T, E: AsFault>(
         &self,
         stream: Option<&StreamName>,
         read: impl FnOnce(&dyn View) -> Result<T, E>,
@@ -320,9 +320,9 @@ impl Backend for RedbStorage {
         let result = self.store.snapshot().and_then(|view| contain(|| read(&view)));
         self.require_ownership(stream)?;
         result
-            .unwrap_or_else(|error| Err(StreamFault::from(error).into()))
+            .unwrap_or_else(|error| Err(Fault::from(error).into()))
             .map_err(|error| match error.as_fault() {
-                Some(StreamFault::Damaged { cause, .. }) => {
+                Some(Fault::Damaged { cause, .. }) => {
                     self.store
                         .open()
                         .control
@@ -330,9 +330,9 @@ impl Backend for RedbStorage {
                     error
                 }
                 // redb refuses all reads after a write has hit damage.
-                Some(StreamFault::Storage(_)) => self.damage().map_or(error, |damage| {
-                    StreamFault::from(StorageError::Damaged(damage.cause)).into()
-                }),
+                Some(Fault::Storage(_)) => self
+                    .damage()
+                    .map_or(error, |damage| Fault::from(StorageError::Damaged(damage.cause)).into()),
                 _ => error,
             })
     }

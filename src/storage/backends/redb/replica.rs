@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
-use weir_protocol::{Described, HeadFailure, Offset, ReadFailure, ReadFrom, ReadResult, StreamMetadata, StreamName};
+use weir_protocol::{Described, HeadError, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName};
 
 use super::commit::End;
 use super::export::RedbExport;
@@ -111,17 +111,11 @@ impl Replication for RedbStorage {
 }
 
 impl RemoteForks for RedbStorage {
-    fn inherited(&self, name: &StreamName, now: Moment) -> Result<Described<Inherited>, ReadFailure> {
+    fn inherited(&self, name: &StreamName, now: Moment) -> Result<Described<Inherited>, ReadError> {
         self.serve(Some(name), |view| rules::inherited(view, name, now))
     }
 
-    fn fetch(
-        &self,
-        range: &RemoteRange,
-        from: Offset,
-        max_bytes: u64,
-        blocks: &Blocks,
-    ) -> Result<Fetched, ReadFailure> {
+    fn fetch(&self, range: &RemoteRange, from: Offset, max_bytes: u64, blocks: &Blocks) -> Result<Fetched, ReadError> {
         self.serve(Some(&range.source), |view| {
             blocks.separate_loss(rules::fetch(&WithBlocks { view, blocks }, range, from, max_bytes))
         })?
@@ -146,11 +140,11 @@ impl Caches for RedbStorage {
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Option<Result<Described<ReadResult>, ReadFailure>> {
+    ) -> Option<Result<Described<ReadResult>, ReadError>> {
         self.try_serve(name, |view| rules::read_if_short(view, name, from, max_bytes, now))
     }
 
-    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Described<StreamMetadata>, HeadFailure>> {
+    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Described<StreamMetadata>, HeadError>> {
         self.try_serve(name, |view| Some(rules::head(view, name, now)))
     }
 

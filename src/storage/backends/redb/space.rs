@@ -74,7 +74,7 @@ pub(super) use tests::{free_bytes, set_free_bytes};
 mod tests {
     use std::cell::Cell;
 
-    use weir_protocol::{AppendFailure, ContentType, StreamFault, StreamName, Timestamp};
+    use weir_protocol::{AppendError, ContentType, Fault, StreamName, Timestamp};
 
     use super::*;
     use crate::backends::redb::{RedbOptions, RedbStorage};
@@ -110,7 +110,7 @@ mod tests {
         storage.create_stream(&name, create(), now).unwrap();
         storage.append(&name, append(), now).unwrap();
         FREE_BYTES.set(MARGIN_BYTES + 1000 * BYTES_PER_BYTE - 1);
-        let full = Err(AppendFailure::Fault(StreamFault::StorageFull));
+        let full = Err(AppendError::Fault(Fault::StorageFull));
         assert_eq!(storage.append(&name, append(), now), full);
         assert_eq!(storage.head(&name, now).unwrap().next_offset.position(), 1000);
         storage.delete(&name, now).unwrap();

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::strategy::{Strategy, ValueTree as _};
 use proptest::test_runner::{Config, TestRunner};
-use weir_protocol::{Feature, ListRequest, ReadFailure, ReadFrom, ReadResult, StreamName, TailEvent};
+use weir_protocol::{Feature, ListRequest, ReadError, ReadFrom, ReadResult, StreamName, TailEvent};
 use weir_storage::command::{Batch, Change};
 use weir_storage::contract::PendingCheckpoint;
 use weir_storage::features::retention::Sweep;
@@ -312,7 +312,7 @@ impl Run {
     fn compare_read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) {
         let now = self.store.at();
         let response = support::read(&**self.store.storage(), name, from, max_bytes, now).map(seen);
-        let expected: Result<Seen, ReadFailure> = self.world.read(name, from, max_bytes, now);
+        let expected: Result<Seen, ReadError> = self.world.read(name, from, max_bytes, now);
         assert!(
             response == expected,
             "{:?} reads {name} from {from:?}, at most {max_bytes}: {}\ninstead of {}",

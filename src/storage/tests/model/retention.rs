@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use weir_protocol::{Offset, Retention, StreamName, TrimFailure};
+use weir_protocol::{Offset, Retention, StreamName, TrimError};
 use weir_storage::features::retention::{self, Command, PolicySet, Totals, Usage, UsageQuery};
 use weir_storage::{Moment, Storage};
 
@@ -65,11 +65,11 @@ impl Stream {
 }
 
 impl World {
-    pub(super) fn trim(&mut self, name: &StreamName, before: Offset, at: Moment) -> Result<Offset, TrimFailure> {
+    pub(super) fn trim(&mut self, name: &StreamName, before: Offset, at: Moment) -> Result<Offset, TrimError> {
         match self.streams.get_mut(name).filter(|stream| !stream.is_over(at)) {
-            None => Err(TrimFailure::NotFound),
-            Some(stream) if stream.life == Life::Deleted => Err(TrimFailure::Gone),
-            Some(stream) if before.position() > stream.tail() => Err(TrimFailure::OffsetBeyondTail),
+            None => Err(TrimError::NotFound),
+            Some(stream) if stream.life == Life::Deleted => Err(TrimError::Gone),
+            Some(stream) if before.position() > stream.tail() => Err(TrimError::OffsetBeyondTail),
             Some(stream) => {
                 stream.kept.earliest = stream.kept.earliest.max(before.position());
                 Ok(offset(stream.kept.earliest))

@@ -3,7 +3,7 @@
 
 use std::fmt::Debug;
 
-use weir_protocol::{CreateFailure, StreamFault, Window};
+use weir_protocol::{CreateError, Fault, Window};
 use weir_storage::Moment;
 use weir_storage::command::{Command, Reply};
 
@@ -38,8 +38,8 @@ fn of_reply(reply: &Reply) -> String {
     let labelled = |label: &str, result: &dyn Debug| format!("{label}({result:?})");
     match reply {
         Reply::Create(write) => match &write.result {
-            Err(CreateFailure::ConfigMismatch(what)) => format!("Create(Err(ConfigMismatch({:?})))", what.text()),
-            Err(CreateFailure::Fault(StreamFault::Unavailable(why))) => {
+            Err(CreateError::ConfigMismatch(what)) => format!("Create(Err(ConfigMismatch({:?})))", what.text()),
+            Err(CreateError::Fault(Fault::Unavailable(why))) => {
                 format!("Create(Err(Fault(Unavailable({:?}))))", why.text())
             }
             result => labelled("Create", result),

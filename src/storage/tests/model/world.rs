@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{
-    Append, AppendFailure, Appended, ContentType, Create, CreateFailure, CreateStreamResult, Created, DeleteFailure,
-    Feature, ForkRequest, HeadFailure, Incarnation, Lifetime, ListPage, ListRequest, Offset, ProducerAck, ReadFailure,
-    ReadFrom, Retention, StreamFault, StreamMetadata, StreamName, StreamSummary, TailEvent, Timestamp,
+    Append, AppendError, Appended, ContentType, Create, CreateError, CreateStreamResult, Created, DeleteError, Fault,
+    Feature, ForkRequest, HeadError, Incarnation, Lifetime, ListPage, ListRequest, Offset, ProducerAck, ReadError,
+    ReadFrom, Retention, StreamMetadata, StreamName, StreamSummary, TailEvent, Timestamp,
 };
 use weir_storage::command::{Change, Command, Expired, Reply, Target};
 use weir_storage::{Moment, RulesVersion};
@@ -257,7 +257,7 @@ impl World {
         create: &Create,
         limits: Retention,
         at: Moment,
-    ) -> Result<Created, CreateFailure> {
+    ) -> Result<Created, CreateError> {
         if let Some(stream) = self.streams.get_mut(name) {
             if !stream.is_over(at) {
                 let confirmed = confirm(stream, create, limits)?;
@@ -272,13 +272,11 @@ impl World {
                     return confirm(stream, create, limits);
                 }
                 if !stream.has_surely_ended(at) {
-                    return Err(CreateFailure::Fault(StreamFault::Unavailable(
-                        FaultReason::UnsettledEnd,
-                    )));
+                    return Err(CreateError::Fault(Fault::Unavailable(FaultReason::UnsettledEnd)));
                 }
             }
             if self.has_forks(stream.id) {
-                return Err(CreateFailure::NameHeld);
+                return Err(CreateError::NameHeld);
             }
             self.end(name, Life::Expired);
         }
@@ -322,37 +320,37 @@ impl World {
         create: &Create,
         request: &ForkRequest,
         at: Moment,
-    ) -> Result<(), CreateFailure> {
+    ) -> Result<(), CreateError> {
         let source = self.streams.get(&request.source).filter(|source| !source.is_over(at));
-        let source = source.ok_or(CreateFailure::SourceNotFound)?;
+        let source = source.ok_or(CreateError::SourceNotFound)?;
         if source.life == Life::Deleted {
-            return Err(CreateFailure::SourceGone);
+            return Err(CreateError::SourceGone);
         }
         if let Some(given) = &create.content_type
             && given.essence() != source.content_type.essence()
         {
-            return Err(CreateFailure::SourceTypeMismatch(source.content_type.clone()));
+            return Err(CreateError::SourceTypeMismatch(source.content_type.clone()));
         }
         let anchor = request.offset.map_or(source.tail(), Offset::position);
         if anchor > source.tail() {
-            return Err(CreateFailure::ForkOffsetBeyondTail);
+            return Err(CreateError::ForkOffsetBeyondTail);
         }
         let earliest = source.kept.earliest;
         if anchor < earliest {
-            return Err(CreateFailure::ForkOffsetTrimmed(offset(earliest)));
+            return Err(CreateError::ForkOffsetTrimmed(offset(earliest)));
         }
         (stream.kept.earliest, stream.kept.inherited_from) = (earliest, earliest);
         let (rest, is_cut) = source.from(anchor);
         let after_anchor = if source.content_type.is_json() {
             if is_cut {
-                return Err(CreateFailure::ForkOffsetInvalid);
+                return Err(CreateError::ForkOffsetInvalid);
             }
             let count = usize::try_from(request.sub_offset).unwrap();
-            bytes(rest.get(..count).ok_or(CreateFailure::ForkSubOffsetOvershoot)?)
+            bytes(rest.get(..count).ok_or(CreateError::ForkSubOffsetOvershoot)?)
         } else {
             let next = rest.first().map_or(0, |message| message.len() as u64);
             if request.sub_offset > next {
-                return Err(CreateFailure::ForkSubOffsetOvershoot);
+                return Err(CreateError::ForkSubOffsetOvershoot);
             }
             request.sub_offset
         };
@@ -374,11 +372,11 @@ impl World {
         Ok(())
     }
 
-    fn append(&mut self, name: &StreamName, append: &Append, at: Moment) -> Result<Appended, AppendFailure> {
+    fn append(&mut self, name: &StreamName, append: &Append, at: Moment) -> Result<Appended, AppendError> {
         let stream = self.streams.get_mut(name).filter(|stream| !stream.is_over(at));
-        let stream = stream.ok_or(AppendFailure::NotFound)?;
+        let stream = stream.ok_or(AppendError::NotFound)?;
         if stream.life == Life::Deleted {
-            return Err(AppendFailure::Gone);
+            return Err(AppendError::Gone);
         }
         let tail = offset(stream.tail());
         let appended = |stream: &Stream, producer: Option<(u64, u64, bool)>| Appended {
@@ -395,7 +393,7 @@ impl World {
             let is_plain_close = append.close && tuple.is_none() && append.payload.is_empty();
             let is_same_close = tuple.is_some() && tuple == stream.closed_by;
             if !(is_plain_close || is_same_close) {
-                return Err(AppendFailure::Closed { next_offset: tail });
+                return Err(AppendError::Closed { next_offset: tail });
             }
             stream.renew(at);
             return Ok(appended(stream, tuple.map(|(_, epoch, seq)| (epoch, seq, true))));
@@ -403,12 +401,12 @@ impl World {
         if !append.payload.is_empty()
             && append.content_type.as_ref().map(ContentType::essence) != Some(stream.content_type.essence())
         {
-            return Err(AppendFailure::ContentTypeMismatch(stream.content_type.clone()));
+            return Err(AppendError::ContentTypeMismatch(stream.content_type.clone()));
         }
         if let Some((id, epoch, seq)) = &tuple {
             match stream.producers.get(id) {
                 Some((current_epoch, _)) if epoch < current_epoch => {
-                    return Err(AppendFailure::EpochFenced {
+                    return Err(AppendError::EpochFenced {
                         current_epoch: *current_epoch,
                     });
                 }
@@ -418,16 +416,16 @@ impl World {
                     return Ok(appended(stream, Some((*epoch, last, true))));
                 }
                 Some((current_epoch, last)) if epoch == current_epoch && *seq > last + 1 => {
-                    return Err(AppendFailure::SequenceGap {
+                    return Err(AppendError::SequenceGap {
                         expected: last + 1,
                         received: *seq,
                     });
                 }
                 Some((current_epoch, _)) if epoch > current_epoch && *seq > 0 => {
-                    return Err(AppendFailure::EpochMustStartAtZero);
+                    return Err(AppendError::EpochMustStartAtZero);
                 }
                 None if *seq > 0 => {
-                    return Err(AppendFailure::SequenceGap {
+                    return Err(AppendError::SequenceGap {
                         expected: 0,
                         received: *seq,
                     });
@@ -441,7 +439,7 @@ impl World {
                 .as_ref()
                 .is_some_and(|last| last.as_bytes() >= seq.as_str().as_bytes())
             {
-                return Err(AppendFailure::StreamSeqRegression);
+                return Err(AppendError::StreamSeqRegression);
             }
             stream.last_seq = Some(seq.as_str().to_owned());
         }
@@ -464,10 +462,10 @@ impl World {
         Ok(response)
     }
 
-    fn delete(&mut self, name: &StreamName, at: Moment) -> Result<(), DeleteFailure> {
+    fn delete(&mut self, name: &StreamName, at: Moment) -> Result<(), DeleteError> {
         match self.streams.get(name).filter(|stream| !stream.is_over(at)) {
-            None => Err(DeleteFailure::NotFound),
-            Some(stream) if stream.life == Life::Deleted => Err(DeleteFailure::Gone),
+            None => Err(DeleteError::NotFound),
+            Some(stream) if stream.life == Life::Deleted => Err(DeleteError::Gone),
             Some(_) => {
                 self.end(name, Life::Deleted);
                 Ok(())
@@ -509,11 +507,11 @@ impl World {
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Result<Seen, ReadFailure> {
+    ) -> Result<Seen, ReadError> {
         let stream = self.streams.get(name).filter(|stream| !stream.is_over(now));
-        let stream = stream.ok_or(ReadFailure::NotFound)?;
+        let stream = stream.ok_or(ReadError::NotFound)?;
         if stream.life == Life::Deleted {
-            return Err(ReadFailure::Gone);
+            return Err(ReadError::Gone);
         }
         let start = match from {
             ReadFrom::Start => stream.kept.earliest,
@@ -521,14 +519,14 @@ impl World {
             ReadFrom::At(offset) => offset.position(),
         };
         if start > stream.tail() {
-            return Err(ReadFailure::OffsetBeyondTail);
+            return Err(ReadError::OffsetBeyondTail);
         }
         if start < stream.kept.earliest {
-            return Err(ReadFailure::OffsetTrimmed(offset(stream.kept.earliest)));
+            return Err(ReadError::OffsetTrimmed(offset(stream.kept.earliest)));
         }
         let (rest, is_cut) = stream.from(start);
         if is_cut && stream.content_type.is_json() && max_bytes != weir_protocol::Read::TO_BOUNDARY {
-            return Err(ReadFailure::OffsetInvalid);
+            return Err(ReadError::OffsetInvalid);
         }
         let mut messages: Vec<Vec<u8>> = Vec::new();
         for message in rest {
@@ -553,10 +551,10 @@ impl World {
         })
     }
 
-    pub(crate) fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadFailure> {
+    pub(crate) fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
         match self.streams.get(name).filter(|stream| !stream.is_over(now)) {
-            None => Err(HeadFailure::NotFound),
-            Some(stream) if stream.life == Life::Deleted => Err(HeadFailure::Gone),
+            None => Err(HeadError::NotFound),
+            Some(stream) if stream.life == Life::Deleted => Err(HeadError::Gone),
             Some(stream) => Ok(stream.metadata(now)),
         }
     }
@@ -588,9 +586,9 @@ fn created(stream: &Stream, status: CreateStreamResult) -> Created {
     }
 }
 
-fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Created, CreateFailure> {
+fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Created, CreateError> {
     if stream.life == Life::Deleted {
-        return Err(CreateFailure::NameHeld);
+        return Err(CreateError::NameHeld);
     }
     let asked_type = create.content_type.as_ref().map(ContentType::essence);
     let same_type = match asked_type {
@@ -602,7 +600,7 @@ fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Create
         }
     };
     if !same_type {
-        return Err(CreateFailure::ConfigMismatch(Mismatch::ContentType));
+        return Err(CreateError::ConfigMismatch(Mismatch::ContentType));
     }
     let inherits = create.fork.is_some() && create.lifetime == Lifetime::Forever;
     let same_lifetime = match &stream.fork {
@@ -610,10 +608,10 @@ fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Create
         _ => create.lifetime == stream.lifetime,
     };
     if !same_lifetime {
-        return Err(CreateFailure::ConfigMismatch(Mismatch::Lifetime));
+        return Err(CreateError::ConfigMismatch(Mismatch::Lifetime));
     }
     if create.closed != stream.closed {
-        return Err(CreateFailure::ConfigMismatch(Mismatch::ClosedState));
+        return Err(CreateError::ConfigMismatch(Mismatch::ClosedState));
     }
     let same_origin = match (&create.fork, &stream.fork) {
         (None, None) => true,
@@ -633,10 +631,10 @@ fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Create
         _ => false,
     };
     if !same_origin {
-        return Err(CreateFailure::ConfigMismatch(Mismatch::ForkOrigin));
+        return Err(CreateError::ConfigMismatch(Mismatch::ForkOrigin));
     }
     if limits.is_limited() && limits != stream.kept.own_limits {
-        return Err(CreateFailure::ConfigMismatch(Mismatch::Retention));
+        return Err(CreateError::ConfigMismatch(Mismatch::Retention));
     }
     Ok(created(stream, CreateStreamResult::AlreadyExists))
 }

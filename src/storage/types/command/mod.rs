@@ -20,8 +20,8 @@ mod streams;
 
 use weir_protocol::import::Imported;
 use weir_protocol::{
-    AppendFailure, Appended, CreateFailure, Created, DeleteFailure, Offset, Precondition, StreamFault, TrimFailure,
-    WriteError, WriteResult,
+    AppendError, Appended, CreateError, Created, DeleteError, Fault, Offset, Precondition, TrimError, WriteError,
+    WriteResult,
 };
 
 pub use self::batch::{Applied, Batch, Change};
@@ -38,7 +38,7 @@ pub trait Operation: Into<Command> {
     type Output;
 
     /// Converts the reply to this operation, or the fault that has prevented one.
-    fn output(reply: Result<Reply, StreamFault>) -> Self::Output;
+    fn output(reply: Result<Reply, Fault>) -> Self::Output;
 }
 
 /// Defines [`Command`], [`Reply`] and each [`Operation`] from one table, so that they cannot disagree.
@@ -76,7 +76,7 @@ macro_rules! operations {
                 type Output = WriteResult<$value, $error>;
 
                 #[inline]
-                fn output(reply: Result<Reply, StreamFault>) -> Self::Output {
+                fn output(reply: Result<Reply, Fault>) -> Self::Output {
                     match reply {
                         Ok(Reply::$write(write)) => write.into_result(),
                         Ok(Reply::Refused(Refusal::Unmet(unmet))) => Err(WriteError::Unmet(unmet)),
@@ -94,9 +94,9 @@ macro_rules! operations {
             }
 
             impl Operation for $operation {
-                type Output = Result<$reply, StreamFault>;
+                type Output = Result<$reply, Fault>;
 
-                fn output(reply: Result<Reply, StreamFault>) -> Self::Output {
+                fn output(reply: Result<Reply, Fault>) -> Self::Output {
                     match reply {
                         Ok(Reply::$other(value)) => Ok(value),
                         failed => Err(reply::fault_of(failed)),
@@ -109,18 +109,18 @@ macro_rules! operations {
 
 operations! {
     writes {
-        Create -> Created, CreateFailure;
-        Append -> Appended, AppendFailure;
-        Delete -> (), DeleteFailure;
-        Trim -> Offset, TrimFailure;
-        Import -> Imported, CreateFailure;
+        Create -> Created, CreateError;
+        Append -> Appended, AppendError;
+        Delete -> (), DeleteError;
+        Trim -> Offset, TrimError;
+        Import -> Imported, CreateError;
     }
     others {
-        CancelImport(CancelImport) -> Result<(), CreateFailure>;
+        CancelImport(CancelImport) -> Result<(), CreateError>;
         Touch(Touch) -> ();
         Expire(Expire) -> Expired;
         Upgrade(Upgrade) -> ();
-        Retain(RetainSource) -> Result<(Retained, Offset), CreateFailure>;
+        Retain(RetainSource) -> Result<(Retained, Offset), CreateError>;
         Release(Release) -> ();
         Acknowledge(Acknowledge) -> ();
         Probe(Probe) -> Probed;

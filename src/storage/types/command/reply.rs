@@ -1,7 +1,7 @@
 //! Refusals, and the replies to conditional writes.
 
-use weir_protocol::failure::Lack;
-use weir_protocol::{Incarnation, StreamFault, Unmet, WriteError, WriteResult, Written};
+use weir_protocol::error::Lack;
+use weir_protocol::{Fault, Incarnation, Unmet, WriteError, WriteResult, Written};
 
 use super::Reply;
 use crate::types::split::WRONG_GROUP;
@@ -26,7 +26,7 @@ impl From<Unmet> for Refusal {
     }
 }
 
-impl From<Refusal> for StreamFault {
+impl From<Refusal> for Fault {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::WrongGroup => WRONG_GROUP,
@@ -73,19 +73,19 @@ impl Target {
 }
 
 /// The error of a write without a precondition.
-pub fn unconditional<E: From<StreamFault>>(error: WriteError<E>) -> E {
+pub fn unconditional<E: From<Fault>>(error: WriteError<E>) -> E {
     match error {
         WriteError::Failed(error) => error,
-        WriteError::Unmet(unmet) => StreamFault::from(Refusal::from(unmet)).into(),
+        WriteError::Unmet(unmet) => Fault::from(Refusal::from(unmet)).into(),
     }
 }
 
 /// Why an operation has no reply of its own.
 #[cold]
-pub(super) fn fault_of(failed: Result<Reply, StreamFault>) -> StreamFault {
+pub(super) fn fault_of(failed: Result<Reply, Fault>) -> Fault {
     match failed {
         Err(fault) => fault,
         Ok(Reply::Refused(refusal)) => refusal.into(),
-        Ok(reply) => StreamFault::Storage(format!("the reply belongs to another command: {reply:?}")),
+        Ok(reply) => Fault::Storage(format!("the reply belongs to another command: {reply:?}")),
     }
 }

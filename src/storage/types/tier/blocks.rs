@@ -4,13 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use weir_protocol::StreamFault;
+use weir_protocol::Fault;
 use weir_protocol::reason::FaultReason;
 
 use super::{Block, Extent};
 
 /// A read needs a block that it was not given.
-pub const TIERED: StreamFault = FaultReason::Tiered.fault();
+pub const TIERED: Fault = FaultReason::Tiered.fault();
 
 /// The blocks of one read, and the extents that its last attempt was missing.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ pub struct Missing {
 }
 
 impl Blocks {
-    /// Makes the next attempts fail with [`StreamFault::TooLarge`] instead of collecting more than this much of their first message.
+    /// Makes the next attempts fail with [`Fault::TooLarge`] instead of collecting more than this much of their first message.
     pub fn limit_message(&mut self, max_bytes: u64) {
         self.max_message_bytes = Some(max_bytes);
     }

@@ -11,7 +11,7 @@ use http::Extensions;
 use tokio::time::{Instant, sleep};
 use weir_budget::{Cost, Held, compute};
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Incarnation, Offset, ReadFailure, ReadResult, StreamFault, StreamName, json};
+use weir_protocol::{Fault, Incarnation, Offset, ReadError, ReadResult, StreamName, json};
 
 use super::incarnation_reader::IncarnationReader;
 use crate::admission::permit::ResponsePermit;
@@ -108,7 +108,7 @@ struct Sender {
 
 impl Sender {
     /// The next piece. An error aborts the response, so that no client mistakes a partial response for a complete one.
-    async fn pull(&mut self) -> Result<Option<Bytes>, ReadFailure> {
+    async fn pull(&mut self) -> Result<Option<Bytes>, ReadError> {
         if self.outbox.is_empty() && self.position < self.end {
             let left = self.end.position() - self.position.position();
             let mut permit =
@@ -132,7 +132,7 @@ impl Sender {
         Ok(self.outbox.pop_front())
     }
 
-    async fn read(&self, max_bytes: u64) -> Result<ReadResult, ReadFailure> {
+    async fn read(&self, max_bytes: u64) -> Result<ReadResult, ReadError> {
         let app = self.app.for_admitted_read()?;
         let reader = IncarnationReader {
             app: &app,
@@ -140,9 +140,9 @@ impl Sender {
             incarnation: self.incarnation,
         };
         let deadline = Instant::now() + CHUNK_TIMEOUT;
-        let is_transient = |error: &ReadFailure| match error {
-            ReadFailure::Fault(StreamFault::Unavailable(reason)) => *reason != FaultReason::Recreated,
-            ReadFailure::Fault(StreamFault::Overloaded) => true,
+        let is_transient = |error: &ReadError| match error {
+            ReadError::Fault(Fault::Unavailable(reason)) => *reason != FaultReason::Recreated,
+            ReadError::Fault(Fault::Overloaded) => true,
             _ => false,
         };
         let pauses = ConstantBuilder::new().with_delay(CHUNK_RETRY_PAUSE).without_max_times();

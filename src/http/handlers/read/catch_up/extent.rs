@@ -1,6 +1,6 @@
 //! Decides where a response ends. That depends on the stream and the configuration, never on free memory.
 
-use weir_protocol::{Consistency, ContentType, ReadFailure, ReadResult, StreamFault, StreamMetadata};
+use weir_protocol::{Consistency, ContentType, Fault, ReadError, ReadResult, StreamMetadata};
 
 use super::incarnation_reader::{IncarnationReader, RECREATED, offset};
 use crate::handlers::read::query::ReadRequest;
@@ -100,10 +100,10 @@ pub(super) async fn of(
         limit
     } else {
         match reader.round_down(offset(limit), first.next_offset).await {
-            Err(ReadFailure::Fault(StreamFault::Damaged { .. })) => scan_intact(&reader, first_end, tail, fits).await?,
+            Err(ReadError::Fault(Fault::Damaged { .. })) => scan_intact(&reader, first_end, tail, fits).await?,
             // Boundaries that were just found can only be wrong in another incarnation.
-            Err(ReadFailure::OffsetInvalid) => return Err(RECREATED.into()),
-            Err(ReadFailure::OffsetTrimmed(_)) => first_end,
+            Err(ReadError::OffsetInvalid) => return Err(RECREATED.into()),
+            Err(ReadError::OffsetTrimmed(_)) => first_end,
             boundary => boundary?.position(),
         }
     };
@@ -125,7 +125,7 @@ async fn scan_intact(
     from: u64,
     tail: u64,
     fits: impl Fn(u64, u64) -> bool,
-) -> Result<u64, ReadFailure> {
+) -> Result<u64, ReadError> {
     let mut reached = from;
     let accepts = |number, end| {
         if fits(number, end) {
@@ -134,9 +134,9 @@ async fn scan_intact(
         reached == end
     };
     match reader.scan(from, tail, accepts).await {
-        Ok(_) | Err(ReadFailure::Fault(StreamFault::Damaged { .. })) => Ok(reached),
+        Ok(_) | Err(ReadError::Fault(Fault::Damaged { .. })) => Ok(reached),
         // The response ends with what was read already, and the next request reports the trim.
-        Err(ReadFailure::OffsetTrimmed(_)) => Ok(from),
+        Err(ReadError::OffsetTrimmed(_)) => Ok(from),
         Err(error) => Err(error),
     }
 }

@@ -3,14 +3,12 @@
 use http::Extensions;
 use weir_budget::Held;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{
-    Consistency, Incarnation, Offset, Read, ReadFailure, ReadFrom, ReadResult, StreamFault, StreamName,
-};
+use weir_protocol::{Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName};
 
 use crate::admission::permit::{MAX_CHUNK_BYTES, MIN_CHUNK_BYTES, ResponsePermit};
 use crate::state::App;
 
-pub(crate) const RECREATED: StreamFault = FaultReason::Recreated.fault();
+pub(crate) const RECREATED: Fault = FaultReason::Recreated.fault();
 
 /// One incarnation of a stream. All positions are at or before a tail that the request has seen.
 pub(crate) struct IncarnationReader<'a> {
@@ -21,7 +19,7 @@ pub(crate) struct IncarnationReader<'a> {
 
 impl IncarnationReader<'_> {
     /// Reads at least one message. Any replica that has it will do, so only a lagging one waits for the read barrier.
-    pub(crate) async fn read(&self, from: u64, max_bytes: u64) -> Result<Held<ReadResult>, ReadFailure> {
+    pub(crate) async fn read(&self, from: u64, max_bytes: u64) -> Result<Held<ReadResult>, ReadError> {
         let mut read = Read {
             from: ReadFrom::At(offset(from)),
             max_bytes,
@@ -35,8 +33,8 @@ impl IncarnationReader<'_> {
                     return Ok(result.map(|described| described.value));
                 }
                 Ok(_) => RECREATED.into(),
-                Err(ReadFailure::Fault(fault)) => {
-                    if matches!(fault, StreamFault::Damaged { .. }) {
+                Err(ReadError::Fault(fault)) => {
+                    if matches!(fault, Fault::Damaged { .. }) {
                         self.app.damaged_streams.insert(self.name, self.incarnation).await;
                     }
                     return Err(fault.into());
@@ -57,7 +55,7 @@ impl IncarnationReader<'_> {
         from: u64,
         until: u64,
         mut accepts: impl FnMut(u64, u64) -> bool,
-    ) -> Result<(u64, u64), ReadFailure> {
+    ) -> Result<(u64, u64), ReadError> {
         let mut count = 0;
         let mut position = from;
         while position < until {
@@ -81,7 +79,7 @@ impl IncarnationReader<'_> {
     }
 
     /// The first message boundary at or after `position`. The result is at least the boundary `floor`.
-    async fn round_up(&self, position: u64, floor: Offset) -> Result<u64, ReadFailure> {
+    async fn round_up(&self, position: u64, floor: Offset) -> Result<u64, ReadError> {
         if position <= floor.position() {
             return Ok(floor.position());
         }
@@ -106,7 +104,7 @@ impl IncarnationReader<'_> {
     }
 
     /// The last message boundary at or before `position`. Reads nothing before the boundary `floor`.
-    pub(crate) async fn round_down(&self, position: Offset, floor: Offset) -> Result<Offset, ReadFailure> {
+    pub(crate) async fn round_down(&self, position: Offset, floor: Offset) -> Result<Offset, ReadError> {
         if position > floor && self.is_known_boundary(position).await {
             return Ok(position);
         }
@@ -116,7 +114,7 @@ impl IncarnationReader<'_> {
     }
 
     /// The boundary that lies `messages` before the boundary `end`, or else `floor`.
-    pub(crate) async fn rewind(&self, end: Offset, messages: u64, floor: Offset) -> Result<Offset, ReadFailure> {
+    pub(crate) async fn rewind(&self, end: Offset, messages: u64, floor: Offset) -> Result<Offset, ReadError> {
         self.rewind_within(end, messages, u64::MAX, floor).await
     }
 
@@ -128,7 +126,7 @@ impl IncarnationReader<'_> {
         mut messages: u64,
         max_bytes: u64,
         floor: Offset,
-    ) -> Result<Offset, ReadFailure> {
+    ) -> Result<Offset, ReadError> {
         let mut end = end.position();
         let mut window = MIN_CHUNK_BYTES;
         let lowest = end.saturating_sub(max_bytes).max(floor.position());

@@ -7,7 +7,7 @@ use http::request::Parts;
 use tokio::time::{Instant, timeout_at};
 use weir_budget::{Held, OverBudget, hold};
 use weir_protocol::{
-    Consistency, Described, HeadFailure, Incarnation, Offset, Read, ReadFailure, ReadFrom, ReadResult, StreamName,
+    Consistency, Described, HeadError, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName,
     TailEvent, TailWatch, headers,
 };
 
@@ -106,12 +106,12 @@ pub(crate) async fn handle(app: &App, request: &ReadRequest, parts: &Parts) -> R
 }
 
 /// The error to report if the stream has expired. Its removal may come much later, and only that ends its watches.
-async fn expiry_error(app: &App, name: &StreamName) -> Option<HeadFailure> {
+async fn expiry_error(app: &App, name: &StreamName) -> Option<HeadError> {
     let mut last_error = None;
     // The local replica may lack renewals of the TTL, so a linearizable read has to confirm its result.
     for consistency in [Consistency::Eventual, Consistency::Linearizable] {
         match app.streams().head(&app.client, name, consistency).await {
-            Ok(_) | Err(HeadFailure::Fault(_)) => return None,
+            Ok(_) | Err(HeadError::Fault(_)) => return None,
             Err(error) => last_error = Some(error),
         }
     }
@@ -179,7 +179,7 @@ async fn read_again(app: &App, request: &ReadRequest, waiter: &Waiter<'_>, parts
     }
     let (result, tail_end) = match result.map(Held::release) {
         Ok(result) if result.incarnation == waiter.incarnation => (result, None),
-        Ok(_) | Err(ReadFailure::OffsetBeyondTail | ReadFailure::OffsetInvalid) => {
+        Ok(_) | Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid) => {
             request.first_read(app, permit.bytes()).await?
         }
         Err(error) => return Err(error.into()),

@@ -16,7 +16,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use weir_mutant::Mutant;
 use weir_protocol::sse::{Control, trimmed_event};
 use weir_protocol::{
-    Consistency, Incarnation, Offset, ReadFailure, ReadFrom, ReadResult, StreamName, TailEvent, TailWatch, cursor,
+    Consistency, Incarnation, Offset, ReadError, ReadFrom, ReadResult, StreamName, TailEvent, TailWatch, cursor,
     headers,
 };
 
@@ -285,7 +285,7 @@ impl Subscriber {
             Ok(batch) => self.deliver(batch).await,
             Err(ReadMiss::NoData { closed: false }) => self.next = Next::Wait,
             Err(ReadMiss::NoData { closed: true }) => self.next = Next::Finish,
-            Err(ReadMiss::Failed(ReadFailure::OffsetTrimmed(earliest))) => {
+            Err(ReadMiss::Failed(ReadError::OffsetTrimmed(earliest))) => {
                 self.outbox.push_back(trimmed_event(earliest).into());
                 self.next = Next::End;
             }

@@ -1,6 +1,6 @@
 //! Why an operation fails, from the rules to the response.
 //!
-//! Each operation has an enum, and all share [`StreamFault`]. The front end maps each variant to an HTTP status, all in one place.
+//! Each operation has an enum, and all share [`Fault`]. The front end maps each variant to an HTTP status, all in one place.
 
 use thiserror::Error;
 
@@ -12,7 +12,7 @@ use crate::validity::InvalidWrite;
 
 /// Errors of every operation, independent of its input.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum StreamFault {
+pub enum Fault {
     /// Nothing was done. The same request may succeed later.
     #[error("the service is temporarily unavailable: {0}")]
     Unavailable(FaultReason),
@@ -111,7 +111,7 @@ pub enum Lack {
     Validity(InvalidWrite),
 }
 
-impl From<InvalidWrite> for StreamFault {
+impl From<InvalidWrite> for Fault {
     fn from(invalid: InvalidWrite) -> Self {
         match invalid {
             InvalidWrite::Json(JsonError::TooLarge) => Self::TooLarge,
@@ -122,7 +122,7 @@ impl From<InvalidWrite> for StreamFault {
 
 /// Why a stream was not created.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum CreateFailure {
+pub enum CreateError {
     /// A stream with another configuration or closed state has this name.
     #[error("a stream with a different {0} exists under this name")]
     ConfigMismatch(Mismatch),
@@ -160,14 +160,14 @@ pub enum CreateFailure {
     /// returns it.
     #[error("the source stream is in another group")]
     Elsewhere,
-    /// See [`StreamFault`].
+    /// See [`Fault`].
     #[error(transparent)]
-    Fault(#[from] StreamFault),
+    Fault(#[from] Fault),
 }
 
 /// Why an append or close failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum AppendFailure {
+pub enum AppendError {
     /// No such stream.
     #[error("the stream does not exist")]
     NotFound,
@@ -206,28 +206,28 @@ pub enum AppendFailure {
     /// The stream would exceed the largest offset.
     #[error("the stream is at its largest size")]
     TooLong,
-    /// See [`StreamFault`].
+    /// See [`Fault`].
     #[error(transparent)]
-    Fault(#[from] StreamFault),
+    Fault(#[from] Fault),
 }
 
 /// Why a delete failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum DeleteFailure {
+pub enum DeleteError {
     /// No such stream.
     #[error("the stream does not exist")]
     NotFound,
     /// The stream is already deleted, and kept only for its forks.
     #[error("the stream is deleted")]
     Gone,
-    /// See [`StreamFault`].
+    /// See [`Fault`].
     #[error(transparent)]
-    Fault(#[from] StreamFault),
+    Fault(#[from] Fault),
 }
 
 /// Why a trim failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum TrimFailure {
+pub enum TrimError {
     /// No such stream.
     #[error("the stream does not exist")]
     NotFound,
@@ -240,28 +240,28 @@ pub enum TrimFailure {
     /// The offset lies inside a JSON message.
     #[error("the offset is not one that this stream returned")]
     OffsetInvalid,
-    /// See [`StreamFault`].
+    /// See [`Fault`].
     #[error(transparent)]
-    Fault(#[from] StreamFault),
+    Fault(#[from] Fault),
 }
 
 /// Why a head failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum HeadFailure {
+pub enum HeadError {
     /// No such stream.
     #[error("the stream does not exist")]
     NotFound,
     /// The stream is deleted and kept only for its forks.
     #[error("the stream is deleted")]
     Gone,
-    /// See [`StreamFault`].
+    /// See [`Fault`].
     #[error(transparent)]
-    Fault(#[from] StreamFault),
+    Fault(#[from] Fault),
 }
 
 /// Why a read failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum ReadFailure {
+pub enum ReadError {
     /// No such stream.
     #[error("the stream does not exist")]
     NotFound,
@@ -281,25 +281,25 @@ pub enum ReadFailure {
     /// and never returns it.
     #[error("the beginning of the stream is in another group")]
     Elsewhere,
-    /// See [`StreamFault`].
+    /// See [`Fault`].
     #[error(transparent)]
-    Fault(#[from] StreamFault),
+    Fault(#[from] Fault),
 }
 
-/// The error of a read-only operation, which may be a [`StreamFault`].
-pub trait HasFault: From<StreamFault> {
+/// The error of a read-only operation, which may be a [`Fault`].
+pub trait AsFault: From<Fault> {
     /// The fault, if this error is one.
-    fn as_fault(&self) -> Option<&StreamFault>;
+    fn as_fault(&self) -> Option<&Fault>;
 }
 
-impl HasFault for StreamFault {
-    fn as_fault(&self) -> Option<&StreamFault> {
+impl AsFault for Fault {
+    fn as_fault(&self) -> Option<&Fault> {
         Some(self)
     }
 }
 
-impl HasFault for HeadFailure {
-    fn as_fault(&self) -> Option<&StreamFault> {
+impl AsFault for HeadError {
+    fn as_fault(&self) -> Option<&Fault> {
         if let Self::Fault(fault) = self {
             Some(fault)
         } else {
@@ -308,8 +308,8 @@ impl HasFault for HeadFailure {
     }
 }
 
-impl HasFault for ReadFailure {
-    fn as_fault(&self) -> Option<&StreamFault> {
+impl AsFault for ReadError {
+    fn as_fault(&self) -> Option<&Fault> {
         if let Self::Fault(fault) = self {
             Some(fault)
         } else {
@@ -321,25 +321,25 @@ impl HasFault for ReadFailure {
 impl FaultReason {
     /// The fault that carries it.
     #[must_use]
-    pub const fn fault(self) -> StreamFault {
-        StreamFault::Unavailable(self)
+    pub const fn fault(self) -> Fault {
+        Fault::Unavailable(self)
     }
 
     /// The reason of an error, if it has one of these.
-    pub fn of(error: &impl HasFault) -> Option<Self> {
+    pub fn of(error: &impl AsFault) -> Option<Self> {
         match error.as_fault()? {
-            StreamFault::Unavailable(reason) => Some(*reason),
+            Fault::Unavailable(reason) => Some(*reason),
             _ => None,
         }
     }
 
     /// Whether an error has this reason.
-    pub fn caused(self, error: &impl HasFault) -> bool {
+    pub fn caused(self, error: &impl AsFault) -> bool {
         Self::of(error) == Some(self)
     }
 
     /// Whether a result is an error with this reason.
-    pub fn failed<T>(self, result: &Result<T, impl HasFault>) -> bool {
+    pub fn failed<T>(self, result: &Result<T, impl AsFault>) -> bool {
         result.as_ref().is_err_and(|error| self.caused(error))
     }
 }
