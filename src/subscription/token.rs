@@ -70,8 +70,8 @@ impl TokenKey {
     }
 
     /// A token in the format of cluster versions 3 and 4.
-    #[must_use]
-    pub fn sign(&self, fence: &Fence) -> String {
+    #[cfg(test)]
+    fn sign(&self, fence: &Fence) -> String {
         let mut body = fence.number.to_be_bytes().to_vec();
         body.extend(fence.generation.to_be_bytes());
         body.extend(fence.wake_id.as_bytes());
