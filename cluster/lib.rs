@@ -114,4 +114,4 @@ pub use weir_storage::features::retention::{
     Limits, Policy, PolicyState, StreamUsage, Totals, Usage, parent_of_pattern, pattern_of,
 };
 #[doc(hidden)]
-pub use work::Pace;
+pub use work::RateMeter;

@@ -12,7 +12,7 @@ use weir_admin_api::groups::{Group, Move, Replica};
 use weir_admin_api::nodes::{Node, Versions};
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::ReplicaStatus;
-use weir_meta::placement::Space;
+use weir_meta::placement::ClusterSpace;
 use weir_meta::plan::{meta_voters, necessary_moves, optional_moves};
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 
@@ -344,9 +344,9 @@ pub(super) fn trouble_of(nodes: &[Node], node: u64) -> Option<&str> {
 }
 
 /// Whether the planners have nothing left to do. A necessary move that waits for room is left to do.
-fn is_placement_done(state: &MetaState, space: &Space) -> bool {
+fn is_placement_done(state: &MetaState, space: &ClusterSpace) -> bool {
     state.moves() == 0
-        && necessary_moves(state, &Space::default(), 1).is_empty()
+        && necessary_moves(state, &ClusterSpace::default(), 1).is_empty()
         && optional_moves(state, space, 1).is_empty()
         && meta_voters(state, state.meta_voters()) == *state.meta_voters()
 }

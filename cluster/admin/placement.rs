@@ -1,7 +1,7 @@
 //! The moves that have not begun: those that wait for their turn, and those that fit nowhere.
 
 use bytesize::ByteSize;
-use weir_meta::placement::Space;
+use weir_meta::placement::ClusterSpace;
 use weir_meta::plan::{groups_without_room, necessary_moves, optional_moves};
 use weir_meta::{Command, GroupId, MetaState};
 
@@ -80,7 +80,7 @@ impl Control {
 }
 
 /// `None` if there are no groups.
-fn describe_needs(groups: &[GroupId], space: &Space) -> Option<String> {
+fn describe_needs(groups: &[GroupId], space: &ClusterSpace) -> Option<String> {
     if groups.is_empty() {
         return None;
     }

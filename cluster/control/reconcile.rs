@@ -10,7 +10,7 @@ use std::time::Duration;
 use weir_consensus::limits::CAUGHT_UP_ENTRIES;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::{ExpectedMembership, ReplicaStatus, rest};
-use weir_meta::placement::{NodeSpace, Space};
+use weir_meta::placement::{ClusterSpace, NodeSpace};
 use weir_meta::plan::{may_remove, meta_voters, optional_moves, startable_moves};
 use weir_meta::{Command, GroupId, MetaState, NodeId, NodeState, ReplicaId, StartMove};
 use weir_proto::control::{ReplicaProblem, SpaceReport, TierReport};
@@ -259,7 +259,11 @@ impl Reconciler {
     }
 
     /// Plans moves. If there are any, plans them again by the room that the nodes have now.
-    async fn plan_with_room(&self, state: &MetaState, plan: impl Fn(&Space) -> Vec<StartMove>) -> Vec<StartMove> {
+    async fn plan_with_room(
+        &self,
+        state: &MetaState,
+        plan: impl Fn(&ClusterSpace) -> Vec<StartMove>,
+    ) -> Vec<StartMove> {
         if plan(&self.space(state)).is_empty() {
             return Vec::new();
         }
@@ -268,7 +272,7 @@ impl Reconciler {
     }
 
     /// The room on the nodes, by the last survey.
-    pub(crate) fn space(&self, state: &MetaState) -> Space {
+    pub(crate) fn space(&self, state: &MetaState) -> ClusterSpace {
         let convert = |report: SpaceReport| NodeSpace {
             room_bytes: report.room_bytes,
             store_bytes: (report.store_bytes.into_iter())
@@ -276,7 +280,7 @@ impl Reconciler {
                 .collect(),
         };
         let reports = self.space_reports().into_iter();
-        Space::new(state, &reports.map(|(node, report)| (node, convert(report))).collect())
+        ClusterSpace::new(state, &reports.map(|(node, report)| (node, convert(report))).collect())
     }
 
     pub(super) fn space_reports(&self) -> BTreeMap<NodeId, SpaceReport> {
@@ -287,7 +291,7 @@ impl Reconciler {
         reports
     }
 
-    fn balancing_moves(&self, state: &MetaState, space: &Space) -> Vec<StartMove> {
+    fn balancing_moves(&self, state: &MetaState, space: &ClusterSpace) -> Vec<StartMove> {
         let mut commands = optional_moves(state, space, MAX_MOVES);
         // A dead node has the fewest replicas, and this node may not have observed it for long enough to count it as dead.
         let reachability = self.peers.reachability();

@@ -21,7 +21,7 @@ use weir_storage::{ScrubCursor, StorageError};
 use super::claims::Claim;
 use super::download::{Download, Reply};
 use super::holds::Holds;
-use super::plan::{self, Candidate, Cause, Place, Space};
+use super::plan::{self, Candidate, Cause, Place, SpaceFacts};
 use super::source::{Source, SourceError};
 use super::{Copier, CopyError, need_of};
 use crate::disk::StoreFile;
@@ -130,7 +130,7 @@ impl Attempt<'_> {
         let source = sources.find(|source| source.node() == chosen.node);
         let host = &self.group.host;
         // Nothing is awaited from here to the claim, so that two copies cannot count on the same space.
-        let place = plan::place(Space {
+        let place = plan::place(SpaceFacts {
             cause: self.cause,
             source_bytes: chosen.store_bytes,
             own_bytes: host.store_bytes(),

@@ -45,7 +45,7 @@ pub(crate) use self::holds::Holds;
 pub(crate) use self::plan::{Cause, Wanted, next_copies};
 pub(crate) use self::source::Source;
 use crate::control::{MetaGroupState, Survey, in_use};
-use crate::disk::Room;
+use crate::disk::DiskRoom;
 use crate::group::{Group, HealthIssue};
 use crate::replicas::ReplicaManager;
 
@@ -116,8 +116,8 @@ impl Copier {
     }
 
     /// `None` if the file system does not report its size.
-    fn room(&self) -> Option<Room> {
-        let room = self.manager.context().disk.room().map(|room| Room {
+    fn room(&self) -> Option<DiskRoom> {
+        let room = self.manager.context().disk.room().map(|room| DiskRoom {
             free_bytes: room.free_bytes.min(self.claims.quota_bytes().unwrap_or(u64::MAX)),
             ..room
         });
@@ -131,7 +131,7 @@ impl Copier {
             (bytes > 0).then(|| (group.id(), bytes))
         };
         pb::SpaceReport {
-            room_bytes: self.room().map(Room::spare_bytes),
+            room_bytes: self.room().map(DiskRoom::spare_bytes),
             store_bytes: self.manager.groups().into_iter().filter_map(size_of).collect(),
             groups_without_room: self.claims.groups_without_room(),
         }

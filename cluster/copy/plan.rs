@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weir_meta::placement::copy_bytes;
 
-use crate::disk::Room;
+use crate::disk::DiskRoom;
 use crate::limits::COPY_SESSION_TIMEOUT;
 
 /// How many copies a node receives at once. A second one uses the disk while the first waits for its source.
@@ -90,7 +90,7 @@ pub(super) fn is_dispensable(candidates: &[Candidate], own_log_begin: u64, other
 
 /// What decides whether a copy fits.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Space {
+pub(super) struct SpaceFacts {
     pub(super) cause: Cause,
     /// The size of the source's store, and that of the receiver's, both without free pages.
     pub(super) source_bytes: u64,
@@ -102,7 +102,7 @@ pub(super) struct Space {
     /// See [`is_dispensable`].
     pub(super) is_dispensable: bool,
     /// `None` if the file system does not report its size.
-    pub(super) room: Option<Room>,
+    pub(super) room: Option<DiskRoom>,
     /// The space that the node's other copies still need.
     pub(super) claimed_bytes: u64,
 }
@@ -120,7 +120,7 @@ pub(super) enum Place {
     NoGain,
 }
 
-pub(super) fn place(space: Space) -> Place {
+pub(super) fn place(space: SpaceFacts) -> Place {
     let copy_bytes = copy_bytes(space.source_bytes);
     let has_less_data = space.source_bytes < space.own_bytes / 10 * 9;
     let makes_room = has_less_data || copy_bytes + SPARED_BYTES < space.own_file_bytes;

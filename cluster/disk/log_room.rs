@@ -2,7 +2,7 @@
 
 use weir_consensus::raft::LogRoom;
 
-use super::space::Room;
+use super::space::DiskRoom;
 
 /// Bounds the journal's open files, and the summaries that a start reads.
 const MAX_JOURNAL_BYTES: u64 = 16 << 30;
@@ -18,8 +18,8 @@ pub(crate) struct LogLimits {
 
 impl LogLimits {
     /// `disk` is `None` if the file system does not report its size.
-    pub(crate) fn room(self, journal_bytes: u64, index_bytes: u64, disk: Option<Room>) -> LogRoom {
-        let spare_bytes = disk.map_or(u64::MAX, Room::spare_bytes);
+    pub(crate) fn room(self, journal_bytes: u64, index_bytes: u64, disk: Option<DiskRoom>) -> LogRoom {
+        let spare_bytes = disk.map_or(u64::MAX, DiskRoom::spare_bytes);
         if spare_bytes == 0 || index_bytes >= self.index_bytes || journal_bytes >= MAX_JOURNAL_BYTES {
             return LogRoom::None;
         }
@@ -45,7 +45,7 @@ mod tests {
         };
         // A node with less than 448 MiB counts as full.
         let disk = |free_mib: u64| {
-            Some(Room {
+            Some(DiskRoom {
                 total_bytes: u64::MAX,
                 free_bytes: free_mib << 20,
                 reserved_bytes: 256 << 20,

@@ -23,5 +23,5 @@ pub(crate) use log_room::LogLimits;
 pub(crate) use memory::MemoryDisk;
 pub(crate) use small_file::{read, seal, unseal, write_atomically};
 pub(crate) use snapshot_mark::SnapshotMark;
-pub(crate) use space::{DiskSpace, MAX_MEMORY_JOURNAL_BYTES, ReserveAwareDisk, Room, is_on_another_disk};
+pub(crate) use space::{DiskRoom, DiskSpace, MAX_MEMORY_JOURNAL_BYTES, ReserveAwareDisk, is_on_another_disk};
 pub(crate) use store_file::StoreFile;

@@ -97,14 +97,14 @@ pub(crate) struct DiskSpace {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Room {
+pub(crate) struct DiskRoom {
     pub(crate) total_bytes: u64,
     pub(crate) free_bytes: u64,
     /// Space that new writes may not use.
     pub(crate) reserved_bytes: u64,
 }
 
-impl Room {
+impl DiskRoom {
     /// `None` for a size of zero, which FUSE file systems report when they do not know their size.
     fn reported(total_bytes: u64, free_bytes: u64) -> Option<Self> {
         (total_bytes > 0).then(|| Self {
@@ -290,7 +290,7 @@ impl DiskSpace {
     /// Whether a follower may take entries. They were accepted already, so they may use half of the reserve. The other half
     /// is for checkpoints, and for the copies that give space back.
     pub(crate) fn has_room_to_follow(&self) -> bool {
-        let halved = |room: Room| Room {
+        let halved = |room: DiskRoom| DiskRoom {
             reserved_bytes: room.reserved_bytes / 2,
             ..room
         };
@@ -310,26 +310,26 @@ impl DiskSpace {
     }
 
     /// A replica that applies slowly could otherwise take more into its log than its store has room for.
-    fn fits_more_entries(&self, room: Room) -> bool {
+    fn fits_more_entries(&self, room: DiskRoom) -> bool {
         let unapplied_bytes = self.unapplied_bytes.get().map_or(0, |count| count());
         self.fits(room, unapplied_bytes.saturating_mul(FILE_BYTES_PER_BYTE))
     }
 
     /// Whether `bytes` are free in addition to the reserve and to the space that the memtables will need.
-    fn fits(&self, room: Room, bytes: u64) -> bool {
+    fn fits(&self, room: DiskRoom, bytes: u64) -> bool {
         let needed_bytes = room.reserved_bytes.saturating_add(bytes);
         room.free_bytes >= needed_bytes.saturating_add(AMPLE_BYTES)
             || room.free_bytes >= needed_bytes.saturating_add(self.memtable_bytes().saturating_mul(FILE_BYTES_PER_BYTE))
     }
 
     /// `None` if the file system does not report free space.
-    pub(crate) fn room(&self) -> Option<Room> {
+    pub(crate) fn room(&self) -> Option<DiskRoom> {
         let (disk, dir) = self.dir.as_ref()?;
         let capacity = disk.capacity(dir).unwrap_or_default();
         if self.has_refused.get().is_some_and(|has_refused| has_refused()) {
-            return Room::reported(capacity.total_bytes.max(1), 0);
+            return DiskRoom::reported(capacity.total_bytes.max(1), 0);
         }
-        Room::reported(capacity.total_bytes, capacity.free_bytes)
+        DiskRoom::reported(capacity.total_bytes, capacity.free_bytes)
     }
 
     /// Deletes the reserve file if the disk is nearly full, and creates it while the disk may fill but has the space.
@@ -451,8 +451,8 @@ mod tests {
 
     #[test]
     fn disk_without_size_is_not_full() {
-        assert!(Room::reported(0, 0).is_none());
-        assert_eq!(Room::reported(1 << 30, 0).unwrap().free_bytes, 0);
+        assert!(DiskRoom::reported(0, 0).is_none());
+        assert_eq!(DiskRoom::reported(1 << 30, 0).unwrap().free_bytes, 0);
     }
 
     #[test]
@@ -468,7 +468,7 @@ mod tests {
 
     #[test]
     fn unapplied_entries_count_as_used() {
-        let room = |free: u64| Room {
+        let room = |free: u64| DiskRoom {
             total_bytes: u64::MAX,
             free_bytes: free << 20,
             reserved_bytes: 32 << 20,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use weir_proto::control as pb;
 
-use super::pace::Pace;
+use super::pace::RateMeter;
 use super::{Wait, WorkKind};
 
 /// The long work that a node does, or is about to do.
@@ -25,7 +25,7 @@ struct Board {
 struct Batch {
     entries: BTreeMap<u64, Entry>,
     ended_bytes: u64,
-    pace: Pace,
+    pace: RateMeter,
 }
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ struct Entry {
     done_bytes: u64,
     total_bytes: u64,
     earlier_steps_bytes: u64,
-    pace: Pace,
+    pace: RateMeter,
     wait: Option<Wait>,
     restarts: u64,
     restart_reason: String,
@@ -147,7 +147,7 @@ impl WorkProgress {
                 entry.earlier_steps_bytes += entry.done_bytes;
                 entry.total_bytes -= entry.done_bytes;
                 entry.done_bytes = 0;
-                entry.pace = Pace::default();
+                entry.pace = RateMeter::default();
             }
         });
     }
@@ -156,7 +156,7 @@ impl WorkProgress {
     pub(crate) fn wait(&self, wait: Wait) {
         self.update(|entry, _| {
             entry.wait = Some(wait);
-            entry.pace = Pace::default();
+            entry.pace = RateMeter::default();
         });
     }
 
@@ -167,14 +167,14 @@ impl WorkProgress {
         self.update(|entry, _| {
             entry.done_bytes = 0;
             entry.earlier_steps_bytes = 0;
-            entry.pace = Pace::default();
+            entry.pace = RateMeter::default();
             entry.restarts += 1;
             entry.restart_reason = reason;
         });
     }
 
     /// `change` gets the entry, and the pace of its batch.
-    fn update(&self, change: impl FnOnce(&mut Entry, &mut Pace)) {
+    fn update(&self, change: impl FnOnce(&mut Entry, &mut RateMeter)) {
         let mut board = self.board.0.lock();
         if let Some(batch) = board.batches.get_mut(&self.kind)
             && let Some(entry) = batch.entries.get_mut(&self.id)

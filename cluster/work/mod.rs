@@ -14,7 +14,7 @@ mod pace;
 mod tests;
 
 pub(crate) use board::{WorkBoard, WorkProgress};
-pub use pace::Pace;
+pub use pace::RateMeter;
 pub(crate) use pace::seconds_left;
 
 /// What long work does.

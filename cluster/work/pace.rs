@@ -16,14 +16,14 @@ const STALL_TIME: Duration = Duration::from_secs(15);
 
 /// Measures how fast work advances.
 #[derive(Debug, Default)]
-pub struct Pace {
+pub struct RateMeter {
     bytes: u64,
     /// Earlier values of `bytes`, oldest first.
     samples: VecDeque<(Instant, u64)>,
     advanced_at: Option<Instant>,
 }
 
-impl Pace {
+impl RateMeter {
     /// Notes that the work has advanced. The first call only starts the measurement, as nobody knows how long its bytes took.
     pub fn advance(&mut self, bytes: u64) {
         if bytes == 0 {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use weir_cluster::Node;
 use weir_cluster::meta::SplitStage;
-use weir_cluster::meta::placement::Space;
+use weir_cluster::meta::placement::ClusterSpace;
 use weir_cluster::meta::plan::optional_moves;
 use weir_storage::features::split::Phase;
 
@@ -161,7 +161,7 @@ impl Splits {
                 state.groups().len() as u64 == self.goal.get()
                     && state.splits().current.is_none()
                     && state.moves() == 0
-                    && optional_moves(&state, &Space::default(), 1).is_empty()
+                    && optional_moves(&state, &ClusterSpace::default(), 1).is_empty()
             })
         })
     }

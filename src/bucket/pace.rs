@@ -14,9 +14,9 @@ pub const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// For each recently written key, when it may be written again.
 #[derive(Debug)]
-pub(crate) struct Pace(Mutex<BTreeMap<String, Instant>>);
+pub(crate) struct WriteSpacing(Mutex<BTreeMap<String, Instant>>);
 
-impl Pace {
+impl WriteSpacing {
     pub(crate) const fn new() -> Self {
         Self(Mutex::new(BTreeMap::new()))
     }
@@ -58,7 +58,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn write_waits_only_for_same_key() {
-        let pace = Pace::new();
+        let pace = WriteSpacing::new();
         let began = Instant::now();
         let write = |key: &str| {
             pace.write(key.to_owned(), async {

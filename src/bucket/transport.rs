@@ -14,7 +14,7 @@ use object_store::client::{
 };
 use tokio::time::Instant;
 
-use crate::pace::Pace;
+use crate::pace::WriteSpacing;
 use crate::progress::RequestProgress;
 
 /// An upload reports progress in steps of this size.
@@ -27,7 +27,7 @@ const BUFFER_BYTES: u64 = 6 << 20;
 const MIN_BYTES_PER_SECOND: f64 = 64.0 * 1024.0;
 
 /// Shared, as several clients may write one key.
-static PACE: Pace = Pace::new();
+static PACE: WriteSpacing = WriteSpacing::new();
 
 #[derive(Debug)]
 pub(crate) struct Transport(pub(crate) reqwest::Client);

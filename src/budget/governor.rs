@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::kind::Kind;
 use crate::pool::Pool;
-use crate::pressure::{Pressure, Room, anonymous_bytes};
+use crate::pressure::{MemoryRoom, Pressure, anonymous_bytes};
 use crate::shortage_log::ShortageLog;
 
 /// Less than this needs no admission. The pools bound it well enough.
@@ -110,13 +110,13 @@ impl Governor {
 
     /// Waits until the process has room for a step of replication that takes `bytes`. Such a step cannot be refused, and never
     /// waits behind a client's work.
-    pub async fn room_for(&self, bytes: u64) -> Option<Room<'_>> {
+    pub async fn room_for(&self, bytes: u64) -> Option<MemoryRoom<'_>> {
         Some(self.pressure.as_ref()?.room_for(bytes).await)
     }
 
     /// Waits until the process has room for new work that takes `bytes`, or until no other such work is in progress. The work
     /// must not wait for a client, or for admission at another node.
-    pub async fn admission(&self, bytes: u64) -> Option<Room<'_>> {
+    pub async fn admission(&self, bytes: u64) -> Option<MemoryRoom<'_>> {
         if bytes < ADMITTED_FROM_BYTES {
             return None;
         }

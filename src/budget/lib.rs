@@ -42,6 +42,6 @@ pub use governor::{ADMITTED_FROM_BYTES, Governor, Memory};
 pub use held::Held;
 pub use kind::Kind;
 pub use pool::{OverBudget, Pool};
-pub use pressure::Room;
+pub use pressure::MemoryRoom;
 pub use reservation::{Reservation, hold};
 pub use rule::{Holding, give_way};

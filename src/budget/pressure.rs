@@ -42,14 +42,14 @@ pub(crate) struct Pressure {
 
 /// The memory of a step or of admitted work, until it is dropped.
 #[derive(Debug)]
-pub struct Room<'a> {
+pub struct MemoryRoom<'a> {
     pressure: &'a Pressure,
     bytes: u64,
     overdraft: Option<SemaphorePermit<'a>>,
     is_admitted: bool,
 }
 
-impl Drop for Room<'_> {
+impl Drop for MemoryRoom<'_> {
     fn drop(&mut self) {
         // The next step must see what this one has kept.
         *self.pressure.last.lock() = None;
@@ -97,7 +97,7 @@ impl Pressure {
         }
     }
 
-    pub(crate) async fn room_for(&self, bytes: u64) -> Room<'_> {
+    pub(crate) async fn room_for(&self, bytes: u64) -> MemoryRoom<'_> {
         let fitting = async {
             while !self.try_promise(bytes) {
                 sleep(MAX_AGE).await;
@@ -118,7 +118,7 @@ impl Pressure {
         self.room(bytes, overdraft)
     }
 
-    pub(crate) async fn admit(&self, bytes: u64) -> Room<'_> {
+    pub(crate) async fn admit(&self, bytes: u64) -> MemoryRoom<'_> {
         let _first = self.admitting.acquire().await;
         let mut room = loop {
             if self.try_promise(bytes) {
@@ -136,8 +136,8 @@ impl Pressure {
         room
     }
 
-    fn room<'a>(&'a self, bytes: u64, overdraft: Option<SemaphorePermit<'a>>) -> Room<'a> {
-        Room {
+    fn room<'a>(&'a self, bytes: u64, overdraft: Option<SemaphorePermit<'a>>) -> MemoryRoom<'a> {
+        MemoryRoom {
             pressure: self,
             bytes,
             overdraft,

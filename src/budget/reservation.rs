@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::account::Client;
 use crate::governor::Governor;
 use crate::pool::{OverBudget, Pool};
-use crate::pressure::Room;
+use crate::pressure::MemoryRoom;
 
 /// A client's part of a pool. Dropping it releases that.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct Reservation {
     client: Client,
     amount: u64,
     is_expected: bool,
-    room: Option<Box<Room<'static>>>,
+    room: Option<Box<MemoryRoom<'static>>>,
 }
 
 impl Reservation {

@@ -12,7 +12,7 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Streaming};
-use weir_budget::{Governor, Room};
+use weir_budget::{Governor, MemoryRoom};
 use weir_proto::peer::peer_server::{Peer, PeerServer};
 use weir_proto::peer::{Frame, Frames, Sender};
 
@@ -68,7 +68,7 @@ pub struct Reply {
     queue: Option<(mpsc::Sender<QueuedReply>, OwnedSemaphorePermit)>,
     permit: MemoryPermit,
     /// The memory of a large write.
-    room: Option<Box<Room<'static>>>,
+    room: Option<Box<MemoryRoom<'static>>>,
 }
 
 impl Drop for Reply {

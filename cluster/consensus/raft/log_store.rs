@@ -16,7 +16,7 @@ use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::oneshot;
-use weir_budget::{Governor, Room};
+use weir_budget::{Governor, MemoryRoom};
 use weir_journal::{Callback, Journal, ReadError, ReplicaKey, SpaceStatus, SubmitError};
 use weir_mutant::{Breach, Mutant};
 use weir_proto::raft as pb;
@@ -141,7 +141,7 @@ impl LogStore {
     }
 
     /// Waits for memory if the entry at `index` is too large to be read with others.
-    async fn room_to_read(&self, index: u64, copies: u64) -> Option<Room<'static>> {
+    async fn room_to_read(&self, index: u64, copies: u64) -> Option<MemoryRoom<'static>> {
         let bytes = self.journal.payload_bytes(self.key, index)?;
         if bytes <= MAX_READ_BYTES {
             return None;

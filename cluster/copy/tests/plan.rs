@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use crate::copy::plan::Cause::{Behind, Damaged, Full};
 use crate::copy::plan::{
-    Candidate, Cause, Place, Space, Wanted, choose_source, is_dispensable, next_copies, patience, place,
+    Candidate, Cause, Place, SpaceFacts, Wanted, choose_source, is_dispensable, next_copies, patience, place,
 };
-use crate::disk::Room;
+use crate::disk::DiskRoom;
 
 #[test]
 fn most_endangered_groups_come_first_and_few_at_once() {
@@ -79,15 +79,15 @@ fn store_is_dispensable_only_beside_a_healthy_majority() {
 }
 
 /// The node counts as full with less than 448 MiB. The copy of a store of 800 needs 900.
-fn space(cause: Cause, source: u64, own: u64, free: u64) -> Space {
-    Space {
+fn space(cause: Cause, source: u64, own: u64, free: u64) -> SpaceFacts {
+    SpaceFacts {
         cause,
         source_bytes: source << 20,
         own_bytes: own << 20,
         own_file_bytes: own << 20,
         is_voter: true,
         is_dispensable: true,
-        room: Some(Room {
+        room: Some(DiskRoom {
             total_bytes: u64::MAX,
             free_bytes: free << 20,
             reserved_bytes: 256 << 20,
@@ -114,8 +114,8 @@ const fn no_room(missing: u64) -> Place {
     }
 }
 
-fn new_replica(source: u64, free: u64) -> Space {
-    Space {
+fn new_replica(source: u64, free: u64) -> SpaceFacts {
+    SpaceFacts {
         is_voter: false,
         ..space(Behind, source, 0, free)
     }
@@ -126,13 +126,13 @@ fn new_replica_begins_only_where_it_fits_beside_the_reserve_and_other_copies() {
     assert_eq!(place(new_replica(800, 1348)), beside(320));
     assert_eq!(place(new_replica(800, 1347)), no_room(1));
     assert_eq!(place(new_replica(120, 340)), no_room(243));
-    let beside_another = |free| Space {
+    let beside_another = |free| SpaceFacts {
         claimed_bytes: 500 << 20,
         ..new_replica(800, free)
     };
     assert_eq!(place(beside_another(1848)), beside(320));
     assert_eq!(place(beside_another(1348)), no_room(500));
-    let unknown = Space {
+    let unknown = SpaceFacts {
         room: None,
         ..new_replica(800, 0)
     };
@@ -145,7 +145,7 @@ fn old_store_makes_way_unless_it_is_damaged_or_needed() {
     assert_eq!(place(space(Behind, 800, 700, 648)), instead(320));
     assert_eq!(place(space(Damaged, 800, 700, 648)), no_room(260));
     assert_eq!(place(space(Damaged, 800, 700, 1348)), beside(320));
-    let needed = Space {
+    let needed = SpaceFacts {
         is_dispensable: false,
         ..space(Behind, 800, 700, 648)
     };

@@ -8,7 +8,7 @@ mod target;
 
 pub use replicas::{Candidate, place};
 pub use slots::assign_slots;
-pub use space::{NodeSpace, Space, copy_bytes};
+pub use space::{ClusterSpace, NodeSpace, copy_bytes};
 pub use target::choose_target;
 
 pub(crate) use replicas::pick;

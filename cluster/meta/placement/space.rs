@@ -23,14 +23,14 @@ pub struct NodeSpace {
 /// The room on the nodes, once the moves in progress have ended. A node that has not reported its room may get any replica: it
 /// still checks each copy itself. So the default allows everything.
 #[derive(Debug, Clone, Default)]
-pub struct Space {
+pub struct ClusterSpace {
     room_bytes: BTreeMap<NodeId, u64>,
     store_bytes: BTreeMap<GroupId, u64>,
     /// The groups whose moves in progress do not fit.
     overbooked: BTreeSet<GroupId>,
 }
 
-impl Space {
+impl ClusterSpace {
     /// Combines the nodes' reports with the moves in `state`.
     #[must_use]
     pub fn new(state: &MetaState, nodes: &BTreeMap<NodeId, NodeSpace>) -> Self {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::address::Zone;
 use crate::ids::{GroupId, NodeId, ReplicaId};
-use crate::placement::{Candidate, Space, pick};
+use crate::placement::{Candidate, ClusterSpace, pick};
 use crate::state::{MetaState, NodeState};
 
 /// The node for a replica that replaces `leaving`, or for an additional one if that is `None`. Returns `None` if every
@@ -12,7 +12,12 @@ use crate::state::{MetaState, NodeState};
 ///
 /// If the leaving replica's node has a designated successor, that one comes first, before zones and load. Replicas on nodes
 /// that are being emptied do not count for zones, as they will move too.
-pub fn choose_target(state: &MetaState, space: &Space, group: GroupId, leaving: Option<ReplicaId>) -> Option<NodeId> {
+pub fn choose_target(
+    state: &MetaState,
+    space: &ClusterSpace,
+    group: GroupId,
+    leaving: Option<ReplicaId>,
+) -> Option<NodeId> {
     let info = state.group(group)?;
     let leaving = leaving.and_then(|id| info.replica(id));
     let is_active = |node: NodeId| state.node(node).is_some_and(|info| info.state == NodeState::Active);

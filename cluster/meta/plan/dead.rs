@@ -3,7 +3,7 @@
 use super::moves::necessary_moves;
 use crate::command::StartMove;
 use crate::ids::NodeId;
-use crate::placement::Space;
+use crate::placement::ClusterSpace;
 use crate::state::{GroupInfo, MetaState, NodeState};
 
 /// A copy of `state` for the planners, in which the `dead` nodes are lost. The replicated state keeps them in use, so a node
@@ -21,7 +21,7 @@ pub fn assuming_lost(state: &MetaState, dead: &[NodeId]) -> MetaState {
 
 /// Like [`necessary_moves`], without the groups that have lost their majority. Their moves cannot proceed, and would hold up those
 /// of the other groups.
-pub fn startable_moves(state: &MetaState, space: &Space, max_parallel: usize) -> Vec<StartMove> {
+pub fn startable_moves(state: &MetaState, space: &ClusterSpace, max_parallel: usize) -> Vec<StartMove> {
     let has_majority = |info: &GroupInfo| super::moves::replicas_in_use(state, info) * 2 > info.replicas.len();
     let stuck = state.groups().values().filter(|info| !has_majority(info)).count();
     let moving = state

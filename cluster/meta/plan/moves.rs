@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::command::{Command, StartMove};
 use crate::ids::{GroupId, NodeId, ReplicaId};
-use crate::placement::{Space, choose_target};
+use crate::placement::{ClusterSpace, choose_target};
 use crate::state::{GroupInfo, MetaState, NodeState};
 
 /// Why a group needs a move. The most urgent reason comes first.
@@ -30,7 +30,7 @@ pub fn is_stranded(state: &MetaState, info: &GroupInfo) -> bool {
 ///
 /// A replica is only removed when another one takes its place. So with too few nodes, or too little room on them, a draining
 /// node keeps its replicas.
-pub fn necessary_moves(state: &MetaState, space: &Space, max_parallel: usize) -> Vec<StartMove> {
+pub fn necessary_moves(state: &MetaState, space: &ClusterSpace, max_parallel: usize) -> Vec<StartMove> {
     let mut after = state.clone();
     let mut space = space.clone();
     let mut commands = Vec::new();
@@ -59,12 +59,12 @@ pub fn necessary_moves(state: &MetaState, space: &Space, max_parallel: usize) ->
 }
 
 /// The groups whose necessary moves cannot begin or end, only because the nodes that could take them lack the room.
-pub fn groups_without_room(state: &MetaState, space: &Space) -> Vec<GroupId> {
-    let moved_groups = |space: &Space| {
+pub fn groups_without_room(state: &MetaState, space: &ClusterSpace) -> Vec<GroupId> {
+    let moved_groups = |space: &ClusterSpace| {
         let commands = necessary_moves(state, space, usize::MAX);
         BTreeSet::from_iter(commands.iter().map(|command| command.group))
     };
-    let mut waiting = moved_groups(&Space::default());
+    let mut waiting = moved_groups(&ClusterSpace::default());
     if !waiting.is_empty() {
         waiting = &waiting - &moved_groups(space);
     }
@@ -74,7 +74,7 @@ pub fn groups_without_room(state: &MetaState, space: &Space) -> Vec<GroupId> {
         .collect()
 }
 
-fn plan_move(state: &MetaState, space: &Space, group: GroupId) -> Option<StartMove> {
+fn plan_move(state: &MetaState, space: &ClusterSpace, group: GroupId) -> Option<StartMove> {
     let info = state.group(group)?;
     needs(state, info).into_iter().find_map(|need| {
         let from = match need {

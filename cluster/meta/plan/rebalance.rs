@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::address::Zone;
 use crate::command::{Command, StartMove};
 use crate::ids::{GroupId, NodeId, ReplicaId};
-use crate::placement::Space;
+use crate::placement::ClusterSpace;
 use crate::state::{GroupInfo, MetaState, NodeState};
 
 /// Commands that replace replicas to spread groups over more zones and, once that is done, to even out the
@@ -16,7 +16,7 @@ use crate::state::{GroupInfo, MetaState, NodeState};
 /// Each move makes the zones more even over all groups, or leaves the zones as they are and makes the load more even. So
 /// repeated calls come to an end. Groups that have a move in progress, or a replica on a node that is being emptied, are
 /// left to [`super::moves::necessary_moves`].
-pub fn optional_moves(state: &MetaState, space: &Space, max_parallel: usize) -> Vec<StartMove> {
+pub fn optional_moves(state: &MetaState, space: &ClusterSpace, max_parallel: usize) -> Vec<StartMove> {
     let mut after = state.clone();
     let mut space = space.clone();
     let mut commands = Vec::new();
@@ -38,7 +38,7 @@ pub fn optional_moves(state: &MetaState, space: &Space, max_parallel: usize) -> 
 /// The gain of a move: first in zones, then in load.
 type Gain = (usize, usize);
 
-fn best_move(state: &MetaState, space: &Space) -> Option<StartMove> {
+fn best_move(state: &MetaState, space: &ClusterSpace) -> Option<StartMove> {
     let loads = state.weighted_loads();
     let weights = state.weights();
     let mut best: Option<(Gain, Reverse<GroupId>, ReplicaId, NodeId)> = None;

@@ -2,7 +2,7 @@
 
 use crate::command::Reason;
 use crate::ids::NodeId;
-use crate::placement::{Space, choose_target};
+use crate::placement::{ClusterSpace, choose_target};
 use crate::state::{MetaState, NodeState};
 
 /// Checks whether a node may be removed. An unknown or already removed node may.
@@ -24,7 +24,7 @@ pub fn may_remove(state: &MetaState, node: NodeId) -> Result<(), Vec<Reason>> {
         let group = *group;
         if let Some(replica) = info.replica_on(node).map(|replica| replica.id) {
             let stuck =
-                info.change.is_none() && choose_target(state, &Space::default(), group, Some(replica)).is_none();
+                info.change.is_none() && choose_target(state, &ClusterSpace::default(), group, Some(replica)).is_none();
             reasons.push(if stuck {
                 Reason::Stuck { group, replica }
             } else {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::exchange::can_spread;
 use super::rebalance::optional_moves;
 use crate::ids::GroupId;
-use crate::placement::Space;
+use crate::placement::ClusterSpace;
 use crate::state::MetaState;
 
 /// A node may have this percentage of the mean load before smaller groups are needed.
@@ -64,7 +64,7 @@ fn has_uneven_leaders(state: &MetaState, nodes: usize) -> bool {
 }
 
 fn is_placement_settled(state: &MetaState) -> bool {
-    state.moves() == 0 && optional_moves(state, &Space::default(), 1).is_empty()
+    state.moves() == 0 && optional_moves(state, &ClusterSpace::default(), 1).is_empty()
 }
 
 /// Whether some node has too many slots, no move would help, and smaller groups could.

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use prost::Message;
-use weir_meta::placement::Space;
+use weir_meta::placement::ClusterSpace;
 use weir_meta::plan::necessary_moves;
 use weir_meta::{
     Addresses, Bootstrap, BootstrapRefusal, ClusterId, Command, DecodeError, GroupId, MetaError, MetaState, Move,
@@ -486,7 +486,7 @@ proptest! {
         for bytes in [bytes.as_slice(), &bytes[..cut.index(bytes.len())]] {
             if let Ok(mut state) = MetaState::decode(bytes) {
                 prop_assert_eq!(state.check(), Ok(()));
-                for start in necessary_moves(&state, &Space::default(), 4) {
+                for start in necessary_moves(&state, &ClusterSpace::default(), 4) {
                     prop_assert!(state.apply(Command::StartMove(start)).is_ok());
                     prop_assert_eq!(state.check(), Ok(()));
                 }

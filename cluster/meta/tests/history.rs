@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
-use weir_meta::placement::Space;
+use weir_meta::placement::ClusterSpace;
 use weir_meta::plan::{leader_balance, meta_voters, necessary_moves, optional_moves};
 use weir_meta::{
     Bootstrap, Command, GroupId, MetaState, NEWEST_VERSION, NewNode, NodeId, NodeState, ReplaceNode, ReplicaId,
@@ -78,8 +78,8 @@ fn commands(state: &MetaState, step: &Step) -> Vec<Command> {
                 to: None,
             })]
         }
-        Step::Plan(max_parallel) => starts(necessary_moves(state, &Space::default(), *max_parallel)),
-        Step::Rebalance(max_parallel) => starts(optional_moves(state, &Space::default(), *max_parallel)),
+        Step::Plan(max_parallel) => starts(necessary_moves(state, &ClusterSpace::default(), *max_parallel)),
+        Step::Rebalance(max_parallel) => starts(optional_moves(state, &ClusterSpace::default(), *max_parallel)),
         Step::Voters => vec![Command::RecordMetaVoters(meta_voters(state, state.meta_voters()))],
     }
 }
@@ -216,9 +216,9 @@ fn assert_voters(state: &MetaState) {
 }
 
 /// Plans and finishes moves until nothing is left to do.
-fn settle(state: &mut MetaState, max_parallel: usize, plan: fn(&MetaState, &Space, usize) -> Vec<StartMove>) {
+fn settle(state: &mut MetaState, max_parallel: usize, plan: fn(&MetaState, &ClusterSpace, usize) -> Vec<StartMove>) {
     for _ in 0..500 {
-        let commands = plan(state, &Space::default(), max_parallel);
+        let commands = plan(state, &ClusterSpace::default(), max_parallel);
         start_all(state, &commands);
         if finish_all(state) == 0 && commands.is_empty() {
             return;
@@ -295,7 +295,7 @@ proptest! {
         // Rebalancing ends, too, and spreads the replicas over the zones as well as possible.
         settle(&mut state, max_parallel, optional_moves);
         assert_settled(&state);
-        prop_assert_eq!(necessary_moves(&state, &Space::default(), 9), vec![]);
+        prop_assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 9), vec![]);
         for group in state.groups().values() {
             prop_assert_eq!(spread(&state, group), best_spread(&state, factor));
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 use weir_meta::Command::{Cordon, PinLeader, Uncordon};
-use weir_meta::placement::Space;
+use weir_meta::placement::ClusterSpace;
 use weir_meta::plan::{leader_transfers, necessary_moves, optional_moves};
 use weir_meta::{Command, GroupId, MetaError, MetaState, NEWEST_VERSION, NodeId};
 use weir_protocol::Timestamp;
@@ -98,8 +98,8 @@ fn cordon_moves_no_data_and_leaves_one_node() {
     for node in [1, 2, 2] {
         apply(&mut state, Cordon(NodeId(node))).unwrap();
     }
-    assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
-    assert_eq!(optional_moves(&state, &Space::default(), 4), []);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 4), []);
+    assert_eq!(optional_moves(&state, &ClusterSpace::default(), 4), []);
     assert_eq!(apply(&mut state, Cordon(NodeId(3))), Err(MetaError::NoNodeLeftToLead));
     assert!(!state.is_cordoned(NodeId(3)));
     apply(&mut state, Uncordon(NodeId(1))).unwrap();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use weir_meta::placement::{Candidate, Space, choose_target, place};
+use weir_meta::placement::{Candidate, ClusterSpace, choose_target, place};
 use weir_meta::{Command, GroupId, NodeId, ReplaceNode, ReplicaId, StartMove, Zone};
 
 use crate::support::{best_spread, bootstrapped, node, nodes_of, register, spread};
@@ -64,18 +64,33 @@ fn target_is_active_node_without_replica() {
     let mut state = bootstrapped(1, 3, &["a", "b", "c"]);
     let group = GroupId(1);
     let leaving = state.group(group).unwrap().replica_on(NodeId(2)).unwrap().id;
-    assert_eq!(choose_target(&state, &Space::default(), group, Some(leaving)), None);
-    assert_eq!(choose_target(&state, &Space::default(), GroupId(2), None), None);
+    assert_eq!(
+        choose_target(&state, &ClusterSpace::default(), group, Some(leaving)),
+        None
+    );
+    assert_eq!(choose_target(&state, &ClusterSpace::default(), GroupId(2), None), None);
     let c2 = register(&mut state, node(4, "c"));
-    assert_eq!(choose_target(&state, &Space::default(), group, Some(leaving)), Some(c2));
+    assert_eq!(
+        choose_target(&state, &ClusterSpace::default(), group, Some(leaving)),
+        Some(c2)
+    );
     let b2 = register(&mut state, node(5, "b"));
-    assert_eq!(choose_target(&state, &Space::default(), group, Some(leaving)), Some(b2));
+    assert_eq!(
+        choose_target(&state, &ClusterSpace::default(), group, Some(leaving)),
+        Some(b2)
+    );
     // The leaving replica does not count, and an unknown one changes nothing.
     let in_c = state.group(group).unwrap().replica_on(NodeId(3)).unwrap().id;
-    assert_eq!(choose_target(&state, &Space::default(), group, Some(in_c)), Some(c2));
-    assert!(choose_target(&state, &Space::default(), group, Some(ReplicaId(999))).is_some());
+    assert_eq!(
+        choose_target(&state, &ClusterSpace::default(), group, Some(in_c)),
+        Some(c2)
+    );
+    assert!(choose_target(&state, &ClusterSpace::default(), group, Some(ReplicaId(999))).is_some());
     state.apply(Command::SetDraining(b2)).unwrap();
-    assert_eq!(choose_target(&state, &Space::default(), group, Some(leaving)), Some(c2));
+    assert_eq!(
+        choose_target(&state, &ClusterSpace::default(), group, Some(leaving)),
+        Some(c2)
+    );
 }
 
 /// The nodes in zones b and c are being emptied. If the replica in b counted, the one in c would have to move to zone d,
@@ -97,9 +112,12 @@ fn target_ignores_zones_of_draining_nodes() {
     let b2 = register(&mut state, node(5, "b"));
     let group = GroupId(1);
     let leaving = Some(on_c(&state, group));
-    assert_eq!(choose_target(&state, &Space::default(), group, leaving), Some(d));
+    assert_eq!(choose_target(&state, &ClusterSpace::default(), group, leaving), Some(d));
     state.apply(Command::SetDraining(NodeId(2))).unwrap();
-    assert_eq!(choose_target(&state, &Space::default(), group, leaving), Some(b2));
+    assert_eq!(
+        choose_target(&state, &ClusterSpace::default(), group, leaving),
+        Some(b2)
+    );
 }
 
 #[test]
@@ -122,9 +140,15 @@ fn target_prefers_replacement_node() {
             started_version: change.started_version,
         })
         .unwrap();
-    assert_eq!(choose_target(&state, &Space::default(), group, change.from), Some(c2));
+    assert_eq!(
+        choose_target(&state, &ClusterSpace::default(), group, change.from),
+        Some(c2)
+    );
     state.apply(Command::SetDraining(c2)).unwrap();
-    assert_eq!(choose_target(&state, &Space::default(), group, change.from), Some(b2));
+    assert_eq!(
+        choose_target(&state, &ClusterSpace::default(), group, change.from),
+        Some(b2)
+    );
 }
 
 proptest! {

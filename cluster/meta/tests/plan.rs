@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weir_meta::placement::Space;
+use weir_meta::placement::ClusterSpace;
 use weir_meta::plan::{
     assuming_lost, is_stranded, leader_balance, may_remove, meta_voters, necessary_moves, optional_moves,
     startable_moves,
@@ -17,7 +17,7 @@ use crate::support::{
 /// Plans and finishes moves until nothing is left to do. Returns the number of rounds.
 fn settle(state: &mut MetaState, max_parallel: usize) -> usize {
     for round in 0..1000 {
-        let commands = necessary_moves(state, &Space::default(), max_parallel);
+        let commands = necessary_moves(state, &ClusterSpace::default(), max_parallel);
         start_all(state, &commands);
         assert!(state.moves() <= max_parallel);
         if finish_all(state) == 0 && commands.is_empty() {
@@ -34,10 +34,10 @@ fn replicas(ids: &[u64]) -> BTreeSet<ReplicaId> {
 #[test]
 fn one_node_grows_to_three() {
     let mut state = bootstrapped(16, 3, &[""]);
-    assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 4), []);
     register(&mut state, node(2, ""));
     register(&mut state, node(3, ""));
-    assert_eq!(necessary_moves(&state, &Space::default(), 4).len(), 4);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 4).len(), 4);
     // 32 replicas to add, four at a time.
     assert_eq!(settle(&mut state, 4), 8);
     assert_settled(&state);
@@ -50,11 +50,11 @@ fn one_node_grows_to_three() {
 fn moves_in_progress_count_towards_limit() {
     let mut state = bootstrapped(16, 3, &[""]);
     register(&mut state, node(2, ""));
-    let first = necessary_moves(&state, &Space::default(), 3);
+    let first = necessary_moves(&state, &ClusterSpace::default(), 3);
     start_all(&mut state, &first);
-    assert_eq!(necessary_moves(&state, &Space::default(), 3), []);
-    assert_eq!(necessary_moves(&state, &Space::default(), 5).len(), 2);
-    assert_eq!(necessary_moves(&state, &Space::default(), 0), []);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 3), []);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 5).len(), 2);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 0), []);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn draining_node_is_emptied_and_removable() {
 fn draining_node_keeps_replicas_without_target() {
     let mut state = bootstrapped(2, 3, &["a", "b", "c"]);
     state.apply(Command::SetDraining(NodeId(3))).unwrap();
-    assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 4), []);
     let reasons = may_remove(&state, NodeId(3)).unwrap_err();
     assert!(
         reasons.iter().any(|reason| matches!(reason, Reason::Stuck { .. })),
@@ -91,7 +91,7 @@ fn draining_node_keeps_replicas_without_target() {
             .unwrap();
     }
     finish_all(&mut state);
-    assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 4), []);
     assert_settled(&state);
 }
 
@@ -106,7 +106,7 @@ fn lost_replicas_come_first() {
         .filter(|(_, group)| group.replica_on(NodeId(2)).is_some())
         .map(|(id, _)| *id)
         .collect();
-    let first: BTreeSet<_> = necessary_moves(&state, &Space::default(), on_lost.len())
+    let first: BTreeSet<_> = necessary_moves(&state, &ClusterSpace::default(), on_lost.len())
         .into_iter()
         .map(|start| start.group)
         .collect();
@@ -120,7 +120,7 @@ fn lost_replicas_come_first() {
 fn move_to_lost_node_is_stranded() {
     let mut state = bootstrapped(1, 3, &["", ""]);
     let third = register(&mut state, node(3, ""));
-    let started = necessary_moves(&state, &Space::default(), 1);
+    let started = necessary_moves(&state, &ClusterSpace::default(), 1);
     start_all(&mut state, &started);
     let change = state.group(GroupId(1)).unwrap().change.unwrap();
     let is_group_stranded = |state: &MetaState| is_stranded(state, state.group(GroupId(1)).unwrap());
@@ -128,14 +128,14 @@ fn move_to_lost_node_is_stranded() {
     register(&mut state, on_host(99, 3, ""));
     assert!(is_group_stranded(&state));
     // Only the group knows whether the move can still be aborted.
-    assert_eq!(necessary_moves(&state, &Space::default(), 1), []);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 1), []);
     let abort = Command::AbortMove {
         group: GroupId(1),
         started_version: change.started_version,
     };
     state.apply(abort).unwrap();
     assert!(!is_group_stranded(&state));
-    let commands = necessary_moves(&state, &Space::default(), 1);
+    let commands = necessary_moves(&state, &ClusterSpace::default(), 1);
     let again = StartMove {
         group: GroupId(1),
         from: None,
@@ -168,10 +168,10 @@ fn rebalancing_uses_new_zones_and_new_nodes() {
     for (number, zone) in [(4, "b"), (5, "c"), (6, "c")] {
         register(&mut state, node(number, zone));
     }
-    assert_eq!(necessary_moves(&state, &Space::default(), 4), []);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::default(), 4), []);
     let mut moves = 0;
     loop {
-        let commands = optional_moves(&state, &Space::default(), 4);
+        let commands = optional_moves(&state, &ClusterSpace::default(), 4);
         if commands.is_empty() {
             break;
         }
@@ -193,7 +193,7 @@ fn rebalancing_uses_new_zones_and_new_nodes() {
 fn rebalancing_balanced_cluster_does_nothing() {
     for nodes in 1..8 {
         let state = bootstrapped(16, 3, &vec![""; nodes]);
-        assert_eq!(optional_moves(&state, &Space::default(), 100), []);
+        assert_eq!(optional_moves(&state, &ClusterSpace::default(), 100), []);
     }
 }
 
@@ -315,7 +315,7 @@ fn startable_moves_skip_groups_without_majority() {
     let before = on_dead(&state);
     assert!(before.contains(&1));
     for _ in 0..32 {
-        let commands = startable_moves(&assuming_lost(&state, &dead), &Space::default(), 1);
+        let commands = startable_moves(&assuming_lost(&state, &dead), &ClusterSpace::default(), 1);
         start_all(&mut state, &commands);
         assert!(finish_all(&mut state) <= 1);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weir_meta::placement::{NodeSpace, Space};
+use weir_meta::placement::{ClusterSpace, NodeSpace};
 use weir_meta::plan::{assuming_lost, groups_without_room, necessary_moves, optional_moves};
 use weir_meta::{Command, GroupId, MetaState, NodeId, StartMove};
 
@@ -49,7 +49,7 @@ fn lost_replicas_go_where_they_fit_and_the_others_wait() {
         ([Some(899), Some(899)], vec![], 3),
         ([Some(0), None], vec![5, 5, 5], 0),
     ] {
-        let space = Space::new(&state, &reports(room));
+        let space = ClusterSpace::new(&state, &reports(room));
         assert_eq!(targets(&necessary_moves(&state, &space, 9)), expected, "{room:?}");
         assert_eq!(groups_without_room(&state, &space).len(), waiting, "{room:?}");
     }
@@ -58,7 +58,7 @@ fn lost_replicas_go_where_they_fit_and_the_others_wait() {
 #[test]
 fn group_without_a_spare_node_does_not_wait_for_room() {
     let state = assuming_lost(&bootstrapped(3, 3, &["", "", ""]), &[NodeId(3)]);
-    let space = Space::new(&state, &reports([Some(0); 2]));
+    let space = ClusterSpace::new(&state, &reports([Some(0); 2]));
     assert_eq!(groups_without_room(&state, &space), []);
 }
 
@@ -66,16 +66,19 @@ fn group_without_a_spare_node_does_not_wait_for_room() {
 fn move_in_progress_counts_with_what_it_has_yet_to_copy() {
     let mut state = assuming_lost(&grown(), &[NodeId(3)]);
     let mut reports = reports([Some(1000), Some(0)]);
-    let first = necessary_moves(&state, &Space::new(&state, &reports), 9)[0];
+    let first = necessary_moves(&state, &ClusterSpace::new(&state, &reports), 9)[0];
     state.apply(Command::StartMove(first)).unwrap();
-    assert_eq!(necessary_moves(&state, &Space::new(&state, &reports), 9), []);
+    assert_eq!(necessary_moves(&state, &ClusterSpace::new(&state, &reports), 9), []);
 
     let target = reports.get_mut(&NodeId(4)).unwrap();
     target.store_bytes.insert(first.group, STORE_BYTES);
-    assert_eq!(targets(&necessary_moves(&state, &Space::new(&state, &reports), 9)), [4]);
+    assert_eq!(
+        targets(&necessary_moves(&state, &ClusterSpace::new(&state, &reports), 9)),
+        [4]
+    );
 
     reports.get_mut(&NodeId(4)).unwrap().room_bytes = Some(99);
-    let space = Space::new(&state, &reports);
+    let space = ClusterSpace::new(&state, &reports);
     assert!(space.is_overbooked(first.group));
     assert_eq!(groups_without_room(&state, &space).len(), 3);
 }
@@ -83,7 +86,7 @@ fn move_in_progress_counts_with_what_it_has_yet_to_copy() {
 #[test]
 fn balancing_leaves_room_to_grow() {
     let state = grown();
-    let moves = |room| targets(&optional_moves(&state, &Space::new(&state, &reports(room)), 9));
+    let moves = |room| targets(&optional_moves(&state, &ClusterSpace::new(&state, &reports(room)), 9));
     assert_eq!(moves([Some(1799), Some(1799)]), [0; 0]);
     assert_eq!(moves([Some(1799), Some(1800)]), [5]);
 }

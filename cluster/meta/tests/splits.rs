@@ -1,6 +1,6 @@
 //! Splits in the meta group's state, and the plan of a cluster that grows.
 
-use weir_meta::placement::Space;
+use weir_meta::placement::ClusterSpace;
 use weir_meta::plan::{leader_balance, leader_exchange, necessary_moves, next_splits, optional_moves};
 use weir_meta::{Bootstrap, Command, GroupId, MetaError, MetaState, SplitStage};
 use weir_protocol::Feature;
@@ -46,13 +46,13 @@ fn split(state: &mut MetaState, group: GroupId) {
 /// Moves and splits until nothing is left to do.
 fn settle(state: &mut MetaState) {
     loop {
-        let mut moves = necessary_moves(state, &Space::default(), 4);
+        let mut moves = necessary_moves(state, &ClusterSpace::default(), 4);
         if moves.is_empty() {
             if let Some(&group) = next_splits(state).first() {
                 split(state, group);
                 continue;
             }
-            moves = optional_moves(state, &Space::default(), 4);
+            moves = optional_moves(state, &ClusterSpace::default(), 4);
         }
         start_all(state, &moves);
         if finish_all(state) == 0 {
@@ -99,7 +99,7 @@ fn aborted_split_is_never_activated() {
     let id = start(&mut state, GroupId(1));
     let reserved = Vec::from_iter(state.reserved());
     register(&mut state, node(4, ""));
-    let moves = optional_moves(&state, &Space::default(), 3);
+    let moves = optional_moves(&state, &ClusterSpace::default(), 3);
     assert!((moves.iter()).any(|start| start.group == GroupId(1)));
     start_all(&mut state, &moves);
     run(&mut state, Command::ActivateSplit { id });

@@ -6,7 +6,7 @@ use std::time::Duration;
 use weir_proto::control::tier_report::Disk;
 use weir_storage::features::tier::{Candidate, OBJECT_BYTES, OBJECT_EXTENTS};
 
-use crate::disk::Room;
+use crate::disk::DiskRoom;
 
 /// Less payload than this waits for more, until it is twice as old as required. Requests cost more than bytes.
 const MIN_OBJECT_BYTES: u64 = OBJECT_BYTES / 2;
@@ -22,7 +22,7 @@ const PAUSES_PER_SCAN: u32 = 20;
 const MIN_AGE: Duration = Duration::from_secs(2);
 
 /// A small disk counts as filling once half of it is used, as uploads need time to catch up. A large one keeps a tenth free.
-pub(crate) fn disk_level(room: Room, reusable_bytes: u64) -> Disk {
+pub(crate) fn disk_level(room: DiskRoom, reusable_bytes: u64) -> Disk {
     let wanted_bytes = (room.total_bytes / 2).min(4 << 30).max(room.total_bytes / 10);
     let free_bytes = room.free_bytes.saturating_add(reusable_bytes);
     if free_bytes >= wanted_bytes {
@@ -110,7 +110,7 @@ mod tests {
             (1_000_000, 100_000, Disk::Ample),
             (1_000_000, 99_999, Disk::Filling),
         ] {
-            let room = Room {
+            let room = DiskRoom {
                 total_bytes: total_mib << 20,
                 free_bytes: (free_mib - 100) << 20,
                 reserved_bytes: 0,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::connection::{Broken, Connection, Head};
 use super::error::BenchError;
 use super::gate::{Gate, Window};
-use super::pace::Pace;
+use super::pace::Arrivals;
 use super::tally::SharedTally;
 
 /// Pause after a failed attempt to connect.
@@ -104,7 +104,7 @@ impl BenchClient {
         let first = first.map_err(|failed| unreachable_at(operation.address(), &failed))?;
         let mut link = Some(first);
         let window = self.gate.ready().await;
-        let mut pace = Pace::new(self.rate, self.index, self.clients, window.opened).map_err(BenchError::Thread)?;
+        let mut pace = Arrivals::new(self.rate, self.index, self.clients, window.opened).map_err(BenchError::Thread)?;
         loop {
             let start = pace.tick().await.map_err(BenchError::Thread)?;
             if window.has_ended(Instant::now()) {

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::error::BenchError;
 use super::message::Format;
 use super::options::{self, Options};
-use super::pace::Pace;
+use super::pace::Arrivals;
 use super::threads::{self, Start};
 use super::writer::Writer;
 use super::{prepare, report};
@@ -48,7 +48,7 @@ pub(super) fn measure(
         destinations.collect(),
         Format::Text,
         args.size as usize,
-        |client, opened| Pace::new(client.rate, 0, 1, opened),
+        |client, opened| Arrivals::new(client.rate, 0, 1, opened),
     );
     let readers = (0..connections as usize).map(|index| {
         let (address, stream) = streams.reader(index);

@@ -7,7 +7,7 @@ use super::gate::Window;
 
 /// When one client begins its operations.
 #[derive(Debug)]
-pub(super) enum Pace {
+pub(super) enum Arrivals {
     /// As soon as the previous one has finished.
     Closed,
     /// At scheduled times, whatever the server does.
@@ -23,7 +23,7 @@ pub(super) struct Schedule {
     timer: Option<Timer>,
 }
 
-impl Pace {
+impl Arrivals {
     /// The pace of client `index`. All `clients` together begin `rate` operations per second, evenly spread. Without a
     /// rate, each runs in a closed loop.
     ///
@@ -149,7 +149,7 @@ mod tests {
     async fn tick_keeps_schedule_for_late_client() {
         let opened = Instant::now();
         // 3 clients with 300 operations per second in total: each begins one every 10 ms, this one from 3.3 ms on.
-        let mut pace = Pace::new(Some(300.0), 1, 3, opened).unwrap();
+        let mut pace = Arrivals::new(Some(300.0), 1, 3, opened).unwrap();
         let first = pace.tick().await.unwrap();
         assert!(Instant::now() >= first);
         assert!((first - opened).abs_diff(Duration::from_micros(3333)) < Duration::from_micros(1));
@@ -163,7 +163,7 @@ mod tests {
     #[tokio::test]
     async fn missed_ticks_are_counted() {
         let opened = Instant::now();
-        let pace = Pace::new(Some(10.0), 0, 1, opened).unwrap();
+        let pace = Arrivals::new(Some(10.0), 0, 1, opened).unwrap();
         let window = Window {
             opened,
             from: opened + Duration::from_secs(1),
@@ -172,6 +172,6 @@ mod tests {
         assert_eq!(pace.left(opened, &window), 20);
         assert_eq!(pace.left(opened + Duration::from_millis(2900), &window), 1);
         assert_eq!(pace.left(opened + Duration::from_secs(3), &window), 0);
-        assert_eq!(Pace::Closed.left(opened, &window), 0);
+        assert_eq!(Arrivals::Closed.left(opened, &window), 0);
     }
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::error::BenchError;
 use super::message::Format;
 use super::options::{self, Options};
-use super::pace::Pace;
+use super::pace::Arrivals;
 use super::sse::Subscriber;
 use super::writer::Writer;
 use super::{prepare, report, threads};
@@ -47,7 +47,7 @@ pub(super) fn run(args: &TokensArgs) -> Result<(), BenchError> {
             vec![destination],
             Format::Json,
             size,
-            |client, opened| Pace::coarse(client.rate, client.index, client.clients / 2, opened),
+            |client, opened| Arrivals::coarse(client.rate, client.index, client.clients / 2, opened),
         ));
         // A target that redirects writes to the leader does so with live reads too.
         readers.push(Subscriber::start(

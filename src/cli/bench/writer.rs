@@ -8,7 +8,7 @@ use super::client::{BenchClient, Failed, connect, unreachable_at};
 use super::connection::Connection;
 use super::error::BenchError;
 use super::message::{Format, Message};
-use super::pace::Pace;
+use super::pace::Arrivals;
 use super::target;
 use super::threads::Start;
 
@@ -19,7 +19,7 @@ const LAST_TIMEOUT: Duration = Duration::from_secs(5);
 const LAST_ATTEMPTS: u32 = 3;
 
 /// Makes a writer's schedule, given the time at which the clients began.
-type MakePace = fn(&BenchClient, Instant) -> io::Result<Pace>;
+type MakePace = fn(&BenchClient, Instant) -> io::Result<Arrivals>;
 
 /// Appends to its streams in turn. One append is in flight at a time, which keeps the messages in order.
 pub(super) struct Writer {

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use weir_admin_api::cluster::Status;
-use weir_cluster::Pace;
+use weir_cluster::RateMeter;
 
 use super::work;
 use crate::client::{ApiClient, ClientError};
@@ -20,7 +20,7 @@ pub(super) struct BackupBar(RefCell<Covered>);
 struct Covered {
     groups: BTreeMap<u64, GroupShare>,
     done_bytes: u64,
-    pace: Pace,
+    pace: RateMeter,
 }
 
 #[derive(Default)]

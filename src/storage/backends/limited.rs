@@ -11,14 +11,14 @@ use super::wrapper::wrap_backend;
 use crate::types::command::{Applied, Batch};
 use crate::types::error::StorageError;
 use crate::types::moment::Moment;
-use crate::types::size_limits::{Limits, Room};
+use crate::types::size_limits::{Allowance, Limits};
 
 /// A store that keeps to [`Limits`]. They are not stored, so each start may choose others. It is no replica.
 #[derive(Debug)]
 pub struct Limited<B> {
     backend: B,
     /// Locked during a commit.
-    room: Mutex<Room>,
+    room: Mutex<Allowance>,
 }
 
 impl<B: Backend> Limited<B> {
@@ -31,7 +31,7 @@ impl<B: Backend> Limited<B> {
                 ControlFlow::Continue(())
             })
         })?;
-        let room = Mutex::new(Room { limits, stored_bytes });
+        let room = Mutex::new(Allowance { limits, stored_bytes });
         Ok(Self { backend, room })
     }
 
@@ -40,7 +40,7 @@ impl<B: Backend> Limited<B> {
         self.room().stored_bytes
     }
 
-    fn room(&self) -> MutexGuard<'_, Room> {
+    fn room(&self) -> MutexGuard<'_, Allowance> {
         self.room.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -23,5 +23,5 @@ pub use self::export::{Export, Import, ProducerTable};
 pub use self::maintenance::Maintenance;
 pub use self::queries::Queries;
 
-pub use self::replication::{Caches, PendingCheckpoint, RemoteForks, Replication, Space, SplitViewer, Viewer};
+pub use self::replication::{Caches, PendingCheckpoint, RemoteForks, Replication, SplitViewer, StoreSpace, Viewer};
 pub use self::storage::Storage;

@@ -32,7 +32,7 @@ pub type SplitViewer<'a> = &'a mut dyn FnMut(&dyn View, &Ownership) -> Result<()
 pub type PendingCheckpoint = Box<dyn FnOnce() -> Result<(), StorageError> + Send>;
 
 /// Copies a store, or parts of it, and repairs it from such copies.
-pub trait Replication: Storage + RemoteForks + Caches + Space {
+pub trait Replication: Storage + RemoteForks + Caches + StoreSpace {
     /// Shows everything that was applied, for the features' scans. Waits for no batch, so it may show a part of one.
     fn show(&self, viewer: Viewer<'_>) -> Result<(), StorageError>;
 
@@ -150,7 +150,7 @@ pub trait Caches {
 }
 
 /// The store's disk space.
-pub trait Space {
+pub trait StoreSpace {
     /// Whether the store can take batches with this many payload bytes in total: on disk with some reserve, or in memory
     /// until the disk has space. A caller that must not lose a batch checks this first, and waits.
     fn has_room(&self, payload_bytes: u64) -> Result<bool, StorageError>;

@@ -24,7 +24,7 @@ use crate::types::moment::Moment;
 use crate::types::record::{StreamRecord, due_ranges};
 use crate::types::reference::{ForkKey, Reference};
 use crate::types::row::{Packer, Row};
-use crate::types::size_limits::Room;
+use crate::types::size_limits::Allowance;
 use crate::types::split::Ownership;
 use crate::types::tier::Recalled;
 use crate::types::version::RulesVersion;
@@ -59,7 +59,7 @@ pub(crate) struct Overlay<'a> {
     /// The first change that has broken an invariant. Nothing is committed then.
     violation: Option<Violation>,
     /// Follows each change of a record, if the store has limits.
-    pub(crate) room: Option<Room>,
+    pub(crate) room: Option<Allowance>,
 }
 
 struct OverlayRecord {
@@ -202,7 +202,7 @@ impl<'a> Overlay<'a> {
         if let Some(room) = self.room {
             let of_others = room.stored_bytes.saturating_sub(self.stored_bytes(name));
             let stored_bytes = of_others + after.map_or(0, StreamRecord::stored_bytes);
-            self.room = Some(Room { stored_bytes, ..room });
+            self.room = Some(Allowance { stored_bytes, ..room });
         }
     }
 

@@ -29,12 +29,12 @@ impl Limits {
 
 /// A store's limits, and how much of them it uses. A batch brings it along, as the rules read no configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Room {
+pub struct Allowance {
     pub(crate) limits: Limits,
     pub(crate) stored_bytes: u64,
 }
 
-impl Room {
+impl Allowance {
     /// Fails unless a stream of `stream_bytes` may grow by `added_bytes`. A store beyond its limits still takes a close.
     pub(crate) fn check(self, name: &StreamName, stream_bytes: u64, added_bytes: u64) -> Result<(), Fault> {
         let uses = [

@@ -13,7 +13,7 @@ use super::export::RedbExport;
 use super::store::Extent;
 use super::{RedbStorage, patch, shrink};
 use crate::backends::Backend as _;
-use crate::contract::{Caches, Export, PendingCheckpoint, RemoteForks, Replication, Space, SplitViewer, Viewer};
+use crate::contract::{Caches, Export, PendingCheckpoint, RemoteForks, Replication, SplitViewer, StoreSpace, Viewer};
 use crate::features::split::{Size, SlotSet};
 use crate::features::tier::Blocks;
 use crate::features::tier::read::WithBlocks;
@@ -209,7 +209,7 @@ impl Caches for RedbStorage {
     }
 }
 
-impl Space for RedbStorage {
+impl StoreSpace for RedbStorage {
     fn has_room(&self, payload_bytes: u64) -> Result<bool, StorageError> {
         self.store.has_room(payload_bytes)
     }

@@ -30,11 +30,11 @@ pub(super) enum Headroom {
 
 /// The free space on the disk that has the store's file.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Space {
+pub(super) struct FreeSpace {
     pub(super) free_bytes: u64,
 }
 
-impl Space {
+impl FreeSpace {
     /// Whether a batch fits, beside `unsynced_bytes` of payload that may not have reached the disk yet. A batch without
     /// payload always passes, as it might be the one that frees space.
     pub(super) fn check(self, mutations: &Mutations, unsynced_bytes: u64) -> Result<(), StorageError> {

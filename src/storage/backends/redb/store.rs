@@ -25,7 +25,7 @@ use super::maintain::Job;
 use super::memtable::Memtable;
 use super::merged_view::MergedView;
 use super::shrink::Measurement;
-use super::space::{Headroom, Space};
+use super::space::{FreeSpace, Headroom};
 use super::view::FileView;
 use super::{fault, latched};
 use crate::features::split::Ownership;
@@ -371,13 +371,13 @@ impl Store {
     }
 
     /// The free space. There is none while writes wait for it, whatever the file system reports: it may not show a quota.
-    pub(super) fn space(&self) -> Result<Space, StorageError> {
+    pub(super) fn space(&self) -> Result<FreeSpace, StorageError> {
         let free_bytes = if self.open().control.has_deferred() {
             0
         } else {
             self.files.free_bytes(&self.dir)?
         };
-        Ok(Space { free_bytes })
+        Ok(FreeSpace { free_bytes })
     }
 
     /// Tries the writes that wait for space again. Fails with [`StorageError::Full`] if some remain.

@@ -5,7 +5,7 @@ use weir_protocol::{StreamName, TailEvent};
 
 use super::{Command, Reply};
 use crate::types::moment::Moment;
-use crate::types::size_limits::Room;
+use crate::types::size_limits::Allowance;
 
 /// Commands that are applied in order, in one transaction.
 #[derive(Debug, Clone, Default)]
@@ -23,7 +23,7 @@ pub struct Batch {
     /// Checkpoints and exports still have all of it or nothing.
     pub is_divisible: bool,
     /// Set by [`Limited`](crate::backends::Limited).
-    pub room: Option<Room>,
+    pub room: Option<Allowance>,
 }
 
 impl Batch {
@@ -46,7 +46,7 @@ pub struct Applied {
     /// Whether the batch queued work for subscriptions.
     pub has_work: bool,
     /// What is left of [`Batch::room`].
-    pub room: Option<Room>,
+    pub room: Option<Allowance>,
 }
 
 /// A stream has a new tail, or is gone.
