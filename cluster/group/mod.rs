@@ -27,7 +27,7 @@
 //! | 0 | `clock` | the group's steady clock |
 //! | 0 | `faults` | why a read or an attempt to write fails, and how another node is told |
 //! | 0 | `renewals` | the TTL renewals that wait to be proposed |
-//! | 0 | `room` | which commands need disk space |
+//! | 0 | `needs_room` | which commands need disk space |
 //! | 0 | `routing` | the routing table: slots, groups and replicas |
 //! | 0 | `scope` | the slots that a read covers |
 //! | 0 | `trace` | spans of forwarding, commit and apply |
@@ -41,10 +41,10 @@ mod faults;
 mod host;
 mod leader;
 mod memory;
+mod needs_room;
 mod reader;
 mod remote;
 mod renewals;
-mod room;
 mod routing;
 mod scope;
 mod state;

@@ -16,8 +16,8 @@ use weir_journal::{Disk, Journal};
 use weir_meta::{ClusterId, NodeUuid};
 use weir_proto::peer::SeenPositions;
 
+use super::addresses::Claim;
 use super::runs::Runs;
-use super::site::Claim;
 use super::{Phase, Standing, Verdict};
 use crate::disk::{read, seal, unseal, write_atomically};
 

@@ -5,21 +5,21 @@
 //! | `phase` | the state machine: whether the node takes part, and why not |
 //! | `runs` | the node's own runs, by which it judges what others have seen of it |
 //! | `files` | the files `history.json` and `seen` |
-//! | `screen` | what the node tells others with every message, and what it makes of theirs |
+//! | `peer_filter` | what the node tells others with every message, and what it makes of theirs |
 //! | `neighbours` | which cluster serves when two meet at one set of addresses |
-//! | `site` | what the node remembers for that decision, and how it acts on it |
+//! | `addresses` | what the node remembers for that decision, and how it acts on it |
 //!
 //! Invariants:
 //! - An isolated node sends and accepts no vote, entry, read or write. It keeps its files.
 //! - Two nodes work together only within one history.
 //! - A node replaces what it has seen of another one's run only after that node has checked it.
 
+mod addresses;
 mod files;
 mod neighbours;
+mod peer_filter;
 mod phase;
 mod runs;
-mod screen;
-mod site;
 #[cfg(test)]
 mod tests;
 
@@ -35,13 +35,13 @@ use weir_proto::meta::Auth;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{Fault, Feature};
 
+use self::addresses::OwnAddresses;
 pub(crate) use self::files::Files;
 pub(crate) use self::neighbours::{Facts, Neighbour, Relation, relation};
+use self::peer_filter::Evidence;
 use self::phase::{ADOPTING, Event, Phase};
 pub(crate) use self::phase::{Isolation, Verdict};
 pub(crate) use self::runs::run_id;
-use self::screen::Evidence;
-use self::site::Site;
 
 /// The way out of everything that this module finds.
 pub(crate) const RECOVER: &str = "run `weir cluster recover --dry-run`";
@@ -78,7 +78,7 @@ struct State {
     phase: Phase,
     evidence: Evidence,
     rules: Rules,
-    site: Site,
+    site: OwnAddresses,
     /// The last forced history for which the file `forced-new-cluster` was written.
     marked_history: u64,
     /// See [`Standing::callers`]. The latest is last. A node and a copy of it have different ones.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-use weir_consensus::peer::Screen as _;
+use weir_consensus::peer::PeerFilter as _;
 use weir_journal::{Identity, Journal, Options, RealDisk, ReplicaKey};
 use weir_meta::{ClusterId, NodeUuid};
 

@@ -8,7 +8,7 @@ use prost::Message as _;
 use tokio::time::timeout;
 use weir_consensus::chain::chained;
 use weir_consensus::peer::{
-    ClusterName, Dispatch, Incoming, MemoryPermit, Method, Reply, Screen, Status, TrafficClass,
+    ClusterName, Dispatch, Incoming, MemoryPermit, Method, PeerFilter, Reply, Status, TrafficClass,
 };
 use weir_consensus::raft::{Appends, ExpectedMembership, Replica, WriteError};
 use weir_consensus::version::Compatibility;
@@ -115,8 +115,8 @@ impl Dispatch for SharedDispatcher {
         self.0.response_bytes
     }
 
-    fn screen(&self) -> Arc<dyn Screen> {
-        Arc::clone(&self.0.standing) as Arc<dyn Screen>
+    fn filter(&self) -> Arc<dyn PeerFilter> {
+        Arc::clone(&self.0.standing) as Arc<dyn PeerFilter>
     }
 
     fn accept(&self, node: u64, class: TrafficClass) -> Box<dyn Incoming> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use weir_consensus::peer::{Addresses, Network, Peers, Screen};
+use weir_consensus::peer::{Addresses, Network, PeerFilter, Peers};
 use weir_consensus::raft::Guards;
 
 use super::memory::MemoryBudget;
@@ -29,7 +29,7 @@ impl PeerLinks {
                     network.clone(),
                     Arc::clone(&state.versions),
                 )
-                .with_screen(Arc::clone(&state.standing) as Arc<dyn Screen>)
+                .with_filter(Arc::clone(&state.standing) as Arc<dyn PeerFilter>)
                 .with_link_bytes(memory.peer_request_bytes()),
             ),
             addresses,

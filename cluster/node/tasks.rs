@@ -21,7 +21,7 @@ use crate::fork;
 use crate::group::Routing;
 use crate::lease::Leases;
 use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::recovery::{Recoverer, Settler};
+use crate::recovery::{Finisher, Recoverer};
 use crate::repair::Repairs;
 use crate::replicas::{ReplicaManager, addresses, routing_table};
 use crate::retention;
@@ -157,7 +157,7 @@ impl Tasks {
         if self.node_state.settings.0.is_some() {
             supervisor.spawn("auth", auth, AuthRecorder::run);
         }
-        let settler = Settler {
+        let settler = Finisher {
             states: self.machine.states(),
             cluster: self.cluster,
             commands: self.commands,
@@ -166,7 +166,7 @@ impl Tasks {
             subscriptions: Arc::clone(&self.subscriptions),
             tier: Arc::clone(&self.repairs.tier),
         };
-        supervisor.spawn("recovery", settler, Settler::run);
+        supervisor.spawn("recovery", settler, Finisher::run);
         let admin = Admin::new(&AdminInputs {
             reconciler,
             splitter: self.splitter,

@@ -12,7 +12,7 @@ use weir_meta::{ClusterId, MetaState, NodeId, recoveries};
 use weir_proto::control::{self as pb, recover_request::Request};
 use weir_proto::raft;
 
-use super::roll_call::RollCall;
+use super::participants::Participants;
 use super::survivor::FREEZE_TIMEOUT;
 use super::{Recoverer, RecoveryError, RecoveryReport, RecoveryRequest, call};
 use crate::control::MetaGroupState;
@@ -30,7 +30,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 struct Attempt<'a> {
     recoverer: &'a Arc<Recoverer>,
     id: u64,
-    call: RollCall,
+    call: Participants,
     /// Whether the survivors must find their objects in their buckets, as a copy takes them along.
     needs_objects: bool,
     /// See [`pb::RecoverRequest::log_ends`].
@@ -47,7 +47,7 @@ impl Recoverer {
 
     /// Continues with this node alone, whatever is lost.
     pub(crate) async fn force(self: &Arc<Self>) -> Result<RecoveryReport, RecoveryError> {
-        let attempt = Attempt::new(self, RollCall::default());
+        let attempt = Attempt::new(self, Participants::default());
         let mut options = self.options(&RecoveryRequest::default());
         options.is_forced = true;
         attempt.carry_out(options, |_| Ok(())).await
@@ -112,7 +112,7 @@ impl Recoverer {
         let began = Instant::now();
         let mut known = BTreeSet::new();
         loop {
-            let mut attempt = Attempt::new(self, self.roll_call(known.clone(), request).await?);
+            let mut attempt = Attempt::new(self, self.find_participants(known.clone(), request).await?);
             let survivors = attempt.survey(false).await?;
             let count = known.len();
             known.extend(addresses_in(&survivors).difference(&self.own_addresses()).cloned());
@@ -137,7 +137,7 @@ impl Recoverer {
         }
     }
 
-    /// The addresses that every roll call tries.
+    /// The addresses at which participants are always looked for.
     fn own_addresses(&self) -> BTreeSet<String> {
         addresses(&self.state()).map(|(_, address)| address).collect()
     }
@@ -256,7 +256,7 @@ fn position(plan: &RecoveryPlan) -> Position {
 }
 
 impl<'a> Attempt<'a> {
-    fn new(recoverer: &'a Arc<Recoverer>, call: RollCall) -> Self {
+    fn new(recoverer: &'a Arc<Recoverer>, call: Participants) -> Self {
         let id = crate::streams::random_epoch();
         Self {
             recoverer,

@@ -3,12 +3,12 @@
 //! | file | contents |
 //! |---|---|
 //! | `drive` | the node that the operator asks: surveys the others, and gives them the plan |
-//! | `roll_call` | which nodes respond, and what forbids a recovery |
+//! | `participants` | which nodes respond, and what forbids a recovery |
 //! | `restarts` | nodes that restart by themselves, and so are not lost |
 //! | `survivor` | a node's report, and its standstill |
 //! | `adopt` | a node takes the new state, or learns that the cluster has left it behind |
-//! | `settle` | the steps of each group before the cluster serves again |
-//! | `lookout` | finds other clusters at this one's addresses |
+//! | `finish` | the steps of each group before the cluster serves again |
+//! | `other_clusters` | finds other clusters at this one's addresses |
 //! | `watch` | what a node does when a replica diverges, or it stops serving |
 //!
 //! Invariants:
@@ -19,10 +19,10 @@
 
 mod adopt;
 mod drive;
-mod lookout;
+mod finish;
+mod other_clusters;
+mod participants;
 mod restarts;
-mod roll_call;
-mod settle;
 mod survivor;
 mod watch;
 
@@ -41,8 +41,8 @@ use weir_meta::{MetaState, NewNode};
 use weir_proto::control::{self as pb, recover_request::Request};
 
 pub(crate) use self::adopt::superseded_at_start;
+pub(crate) use self::finish::Finisher;
 use self::restarts::Rejoins;
-pub(crate) use self::settle::Settler;
 use crate::background::Supervisor;
 use crate::control::Discovery;
 use crate::history::Standing;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use weir_proto::control as pb;
 
-use super::pace::RateMeter;
+use super::rate::RateMeter;
 use super::{Wait, WorkKind};
 
 /// The long work that a node does, or is about to do.

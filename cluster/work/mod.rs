@@ -6,16 +6,16 @@
 //! | file | contents |
 //! |---|---|
 //! | `board` | the entries, and what a node reports about them |
-//! | `pace` | the recent speed of some work, from which its time left follows |
+//! | `rate` | the recent speed of some work, from which its time left follows |
 
 mod board;
-mod pace;
+mod rate;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use board::{WorkBoard, WorkProgress};
-pub use pace::RateMeter;
-pub(crate) use pace::seconds_left;
+pub use rate::RateMeter;
+pub(crate) use rate::seconds_left;
 
 /// What long work does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

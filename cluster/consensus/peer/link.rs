@@ -15,10 +15,10 @@ use weir_proto::peer::peer_client::PeerClient;
 use weir_proto::peer::{Frame, Frames};
 
 use super::connection::{Connector, ReceiptDue, WatchedConnection};
+use super::filter::{self, PeerFilter};
 use super::method::{CallError, Method, Status, TrafficClass};
 use super::names::Names;
 use super::pieces::{self, Joiner, Packed};
-use super::screen::{self, Screen};
 use crate::chain::{self, chained};
 use crate::limits::{
     CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_PING_TIMEOUT, MAX_FRAMES_BYTES, MAX_FRAMES_IN_FLIGHT,
@@ -50,7 +50,7 @@ pub(super) struct Introduction {
     pub(super) names: Arc<Names>,
     /// Notified when a connection breaks.
     pub(super) broken: Arc<Notify>,
-    pub(super) screen: Arc<dyn Screen>,
+    pub(super) filter: Arc<dyn PeerFilter>,
 }
 
 /// Receives the response to a request. Fails if the stream breaks.
@@ -198,7 +198,7 @@ async fn exchange(
             return Err(error);
         }
     };
-    let waiting = PendingCalls::new(Arc::clone(&introduction.screen), stream.node);
+    let waiting = PendingCalls::new(Arc::clone(&introduction.filter), stream.node);
     let ended = tokio::select! {
         biased;
         () = names.until_outdated(network, location, &resolved) => Err(OUTDATED.to_owned()),
@@ -313,8 +313,8 @@ async fn open(
     })?;
     introduction.versions.note_admission();
     // The first request must not leave a node that this one has seen further on.
-    let sender = screen::read_header(response.metadata());
-    introduction.screen.admits(sender.as_ref());
+    let sender = filter::read_header(response.metadata());
+    introduction.filter.admits(sender.as_ref());
     Ok(OpenStream {
         responses: response.into_inner(),
         node: sender.map_or(0, |sender| sender.node),
@@ -329,25 +329,25 @@ struct PendingCalls {
     /// Number of calls that still had a waiting caller at the last cleanup.
     live_calls: usize,
     joiner: Joiner,
-    screen: Arc<dyn Screen>,
+    filter: Arc<dyn PeerFilter>,
     /// The node at the other end, or 0.
     node: u64,
 }
 
 struct PendingCall {
     response: oneshot::Sender<Result<Bytes, CallError>>,
-    passes_screens: bool,
+    passes_filters: bool,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl PendingCalls {
-    fn new(screen: Arc<dyn Screen>, node: u64) -> Self {
+    fn new(filter: Arc<dyn PeerFilter>, node: u64) -> Self {
         Self {
             calls: BTreeMap::new(),
             last_id: 0,
             live_calls: 0,
             joiner: Joiner::default(),
-            screen,
+            filter,
             node,
         }
     }
@@ -355,7 +355,7 @@ impl PendingCalls {
     /// A message without frames, which shows the other node that its bytes arrive.
     fn receipt(&self) -> Packed {
         let message = Frames {
-            sender: self.screen.describe(self.node),
+            sender: self.filter.describe(self.node),
             ..Frames::default()
         };
         Packed {
@@ -383,7 +383,7 @@ impl PendingCalls {
             self.calls.retain(|_, call| !call.response.is_closed());
             self.live_calls = self.calls.len();
         }
-        packed.message.sender = self.screen.describe(self.node);
+        packed.message.sender = self.filter.describe(self.node);
         packed
     }
 
@@ -398,8 +398,8 @@ impl PendingCalls {
             // The caller timed out while the request was queued, so it is not sent.
             return 0;
         }
-        let passes_screens = Method::from_number(frame.method).is_some_and(Method::passes_screens);
-        if !passes_screens && self.screen.is_isolated() {
+        let passes_filters = Method::from_number(frame.method).is_some_and(Method::passes_filters);
+        if !passes_filters && self.filter.is_isolated() {
             let _ = response.send(Err(CallError::Unreachable("this node is isolated".to_owned())));
             return 0;
         }
@@ -408,7 +408,7 @@ impl PendingCalls {
         let bytes = frame.body.len() + tail.len();
         let call = PendingCall {
             response,
-            passes_screens,
+            passes_filters,
             _permit: permit,
         };
         self.calls.insert(frame.id, call);
@@ -424,7 +424,7 @@ impl PendingCalls {
         let Some(message) = self.joiner.join(message).map_err(|error| error.to_string())? else {
             return Ok(());
         };
-        let is_admitted = self.screen.admits(message.sender.as_ref());
+        let is_admitted = self.filter.admits(message.sender.as_ref());
         if let Some(sender) = message.sender {
             self.node = sender.node;
         }
@@ -433,7 +433,7 @@ impl PendingCalls {
                 continue;
             };
             let result = match Status::from_number(frame.status) {
-                Status::Done if is_admitted || call.passes_screens => Ok(frame.body),
+                Status::Done if is_admitted || call.passes_filters => Ok(frame.body),
                 Status::Done => Err(CallError::Broken),
                 status => Err(CallError::Refused {
                     status,

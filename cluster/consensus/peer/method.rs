@@ -160,8 +160,8 @@ impl Method {
         )
     }
 
-    /// Whether this works between nodes that do not [work together](super::Screen).
-    pub fn passes_screens(self) -> bool {
+    /// Whether this works between nodes that do not [work together](super::PeerFilter).
+    pub fn passes_filters(self) -> bool {
         matches!(self, Self::Hello | Self::Recover | Self::Rejoin)
     }
 

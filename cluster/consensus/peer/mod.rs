@@ -8,7 +8,7 @@
 //! | `call` | waiting for a response: what counts against a timeout |
 //! | `server` | the server: admission control, and sending the responses |
 //! | `pieces` | large bodies, in pieces |
-//! | `screen` | whether two nodes may work together |
+//! | `filter` | whether two nodes may work together |
 //! | `memory_permit` | memory limits for responses |
 //! | `addresses` | peer addresses |
 //! | `names` | DNS: shared look-ups, and the last known addresses |
@@ -26,6 +26,7 @@
 mod addresses;
 mod call;
 mod connection;
+mod filter;
 mod link;
 mod memory_permit;
 mod method;
@@ -34,17 +35,16 @@ mod network;
 mod peers;
 mod pieces;
 mod reachability;
-mod screen;
 mod server;
 #[cfg(test)]
 mod tests;
 
 pub use addresses::Addresses;
+pub use filter::PeerFilter;
 pub use memory_permit::MemoryPermit;
 pub use method::{CallError, Method, Status, TrafficClass};
 pub use network::{Connect, Connection, Network, PeerListener};
 pub use peers::{Address, Peers};
 pub use pieces::is_large;
 pub use reachability::{Health, Reachability};
-pub use screen::Screen;
 pub use server::{ClusterName, Dispatch, Incoming, Reply, serve};

@@ -12,10 +12,10 @@ use weir_proto::peer::Frame;
 
 use super::addresses::Addresses;
 use super::call::Call;
+use super::filter::{PeerFilter, no_filter};
 use super::link::{Introduction, Link};
 use super::method::{CallError, Method, TrafficClass};
 use super::reachability::Reachability;
-use super::screen::{Screen, no_screen};
 use crate::limits::MAX_WAITING_FRAME_BYTES;
 use crate::peer::Network;
 use crate::version::Compatibility;
@@ -72,7 +72,7 @@ impl Peers {
                 network,
                 names: Arc::default(),
                 broken: reachability.broken(),
-                screen: no_screen(),
+                filter: no_filter(),
             },
             addresses,
             links: Mutex::default(),
@@ -116,15 +116,15 @@ impl Peers {
         self.link_bytes
     }
 
-    /// Sends every message through `screen`.
-    pub fn with_screen(mut self, screen: Arc<dyn Screen>) -> Self {
-        self.introduction.screen = screen;
+    /// Sends every message through `filter`.
+    pub fn with_filter(mut self, filter: Arc<dyn PeerFilter>) -> Self {
+        self.introduction.filter = filter;
         self
     }
 
-    /// Whether this node's screen lets it work with no other one.
+    /// Whether this node's filter lets it work with no other one.
     pub fn is_isolated(&self) -> bool {
-        self.introduction.screen.is_isolated()
+        self.introduction.filter.is_isolated()
     }
 
     /// Which nodes respond.

@@ -17,11 +17,11 @@ use weir_proto::peer::peer_server::{Peer, PeerServer};
 use weir_proto::peer::{Frame, Frames, Sender};
 
 use super::connection::{ReceiptDue, WatchedConnection};
+use super::filter::{self, PeerFilter, no_filter};
 use super::link::{CLUSTER_HEADER, NODE_HEADER, RUNNING_HEADER, TRAFFIC_CLASS_HEADER, VERSIONS_HEADER};
 use super::memory_permit::{Budgets, MemoryPermit};
 use super::method::{Method, Status, TrafficClass};
 use super::pieces::{self, Joiner, Packed};
-use super::screen::{self, Screen, no_screen};
 use crate::chain::chained;
 use crate::limits::{
     COPIES_OF_WRITE, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_PING_TIMEOUT, MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES,
@@ -41,8 +41,8 @@ pub trait Dispatch: Send + Sync + 'static {
     }
 
     /// Judges every message of a member.
-    fn screen(&self) -> Arc<dyn Screen> {
-        no_screen()
+    fn filter(&self) -> Arc<dyn PeerFilter> {
+        no_filter()
     }
 }
 
@@ -209,7 +209,7 @@ impl<D: Dispatch> Peer for Service<D> {
             cluster: theirs,
             node,
             ours: Arc::clone(&self.cluster),
-            screen: self.dispatch.screen(),
+            filter: self.dispatch.filter(),
         };
         let introduction = caller.describe();
         let outbox = Outbox {
@@ -231,7 +231,7 @@ impl<D: Dispatch> Peer for Service<D> {
         let mut response = Response::new(messages.map(Ok).fuse().boxed());
         pieces::announce(response.metadata_mut());
         if let Some(sender) = introduction {
-            screen::write_header(response.metadata_mut(), &sender);
+            filter::write_header(response.metadata_mut(), &sender);
         }
         Ok(response)
     }
@@ -271,14 +271,14 @@ struct Caller {
     cluster: String,
     node: u64,
     ours: ClusterName,
-    screen: Arc<dyn Screen>,
+    filter: Arc<dyn PeerFilter>,
 }
 
 impl Caller {
     /// What this node sends with a message to the caller.
     fn describe(&self) -> Option<Sender> {
         if self.is_member() {
-            self.screen.describe(self.node)
+            self.filter.describe(self.node)
         } else {
             None
         }
@@ -363,14 +363,14 @@ async fn receive(
             Err(_) => return,
         };
         let is_member = caller.is_member();
-        let is_screened = is_member && !caller.screen.admits(message.sender.as_ref());
+        let is_screened = is_member && !caller.filter.admits(message.sender.as_ref());
         for frame in message.frames {
             let Some(mut reply) = admission.admit(&frame).await else {
                 continue;
             };
             reply.room = room.take();
             match Method::from_number(frame.method) {
-                Some(method) if is_screened && !method.passes_screens() => {
+                Some(method) if is_screened && !method.passes_filters() => {
                     reply.send(Status::WrongReplica, Bytes::new()).await;
                 }
                 Some(method) if is_member || method.is_for_non_members() => incoming.take(method, frame, reply),

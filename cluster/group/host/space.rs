@@ -9,7 +9,7 @@ use weir_proto::{entry, raft};
 
 use super::Host;
 use super::replica::LocalReplica;
-use crate::group::room::batch_needs_room;
+use crate::group::needs_room::batch_needs_room;
 
 impl Host {
     /// Whether the journal and the stores have space for writes. Without space, writes are refused before they are

@@ -28,7 +28,7 @@ use crate::codec::reply_from_pb;
 use crate::group::faults::{AttemptError, attempt_error};
 use crate::group::host::replica::LocalReplica;
 use crate::group::leader::hint::decode_hint;
-use crate::group::room::batch_needs_room;
+use crate::group::needs_room::batch_needs_room;
 use crate::group::state::streams_state::Replies;
 use crate::group::trace::{Commit, Spans};
 use crate::limits::{UNACKNOWLEDGED_GRACE, WRITE_TIMEOUT};

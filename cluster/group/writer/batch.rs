@@ -18,7 +18,7 @@ use weir_protocol::reason::FaultReason;
 use weir_protocol::{Fault, Payload};
 use weir_storage::command::{Command, Reply};
 
-use crate::group::room::{batch_needs_room, needs_room};
+use crate::group::needs_room::{batch_needs_room, needs_room};
 use crate::group::trace::Spans;
 use crate::limits::{
     BATCHES_IN_FLIGHT, BATCHES_PER_THRESHOLD, LARGE_BATCHES_IN_FLIGHT, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS,

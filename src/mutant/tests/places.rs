@@ -43,7 +43,7 @@ const PLACES: [(&str, &str, usize); 56] = [
     ("RerouteUnknown", "cluster/group/writer/attempt.rs", 1),
     ("ReassignSlots", "cluster/meta/apply/splits.rs", 1),
     ("IgnoreDivergence", "cluster/consensus/raft/history.rs", 1),
-    ("IgnoreRollback", "cluster/history/screen.rs", 1),
+    ("IgnoreRollback", "cluster/history/peer_filter.rs", 1),
     ("IgnoreMarker", "cluster/tier/plan/owner.rs", 1),
     ("SkipRangeInPoint", "cluster/backup/points/copy.rs", 1),
     ("IgnoreProgress", "cluster/health/judge.rs", 1),

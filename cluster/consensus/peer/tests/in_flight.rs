@@ -61,7 +61,7 @@ impl World {
             stopped,
         ));
         let introduction = Introduction {
-            screen: crate::peer::screen::no_screen(),
+            filter: crate::peer::filter::no_filter(),
             cluster: "ours".to_owned(),
             node: 2,
             versions: Arc::default(),

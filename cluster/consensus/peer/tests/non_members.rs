@@ -40,7 +40,7 @@ async fn server_refuses_other_clusters_and_versions() {
     tokio::spawn(serve(listener.into(), ours, upgraded, Arc::new(Open), stopped));
     let ask = async |cluster: &str, versions, method: Method| {
         let introduction = Introduction {
-            screen: crate::peer::screen::no_screen(),
+            filter: crate::peer::filter::no_filter(),
             cluster: cluster.to_owned(),
             node: 2,
             versions: Arc::new(Compatibility::new(versions)),

@@ -10,12 +10,12 @@ use weir_proto::peer::Sender;
 const SENDER_HEADER: &str = "weir-sender-bin";
 
 /// Describes this node to others, and judges what they say.
-pub trait Screen: Send + Sync + 'static {
+pub trait PeerFilter: Send + Sync + 'static {
     /// What this node sends with a message to `node`, which is 0 if it is unknown.
     fn describe(&self, node: u64) -> Option<Sender>;
 
     /// Takes note of what another node has sent with a message. Returns whether the two may work together. If not, only the
-    /// methods that [pass any screen](super::Method::passes_screens) succeed.
+    /// methods that [pass any filter](super::Method::passes_filters) succeed.
     fn admits(&self, sender: Option<&Sender>) -> bool;
 
     /// Whether this node works with no other one.
@@ -23,9 +23,9 @@ pub trait Screen: Send + Sync + 'static {
 }
 
 /// Admits every node.
-struct NoScreen;
+struct NoFilter;
 
-impl Screen for NoScreen {
+impl PeerFilter for NoFilter {
     fn describe(&self, _node: u64) -> Option<Sender> {
         None
     }
@@ -39,8 +39,8 @@ impl Screen for NoScreen {
     }
 }
 
-pub(super) fn no_screen() -> Arc<dyn Screen> {
-    Arc::new(NoScreen)
+pub(super) fn no_filter() -> Arc<dyn PeerFilter> {
+    Arc::new(NoFilter)
 }
 
 pub(super) fn write_header(headers: &mut MetadataMap, sender: &Sender) {

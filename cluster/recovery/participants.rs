@@ -12,7 +12,7 @@ use crate::control::HelloResult;
 
 /// Who responds at the known addresses.
 #[derive(Debug, Default)]
-pub(super) struct RollCall {
+pub(super) struct Participants {
     /// The other survivors' addresses, by node.
     pub(super) others: BTreeMap<u64, String>,
     pub(super) notes: BTreeSet<String>,
@@ -20,11 +20,11 @@ pub(super) struct RollCall {
 
 impl Recoverer {
     /// Calls all known addresses, and those in `more`. A copy leaves out the nodes that were recovered without it.
-    pub(super) async fn roll_call(
+    pub(super) async fn find_participants(
         &self,
         more: BTreeSet<String>,
         request: &RecoveryRequest,
-    ) -> Result<RollCall, RecoveryError> {
+    ) -> Result<Participants, RecoveryError> {
         // A link repeats its last error until it reconnects, and a node may have come back since that error.
         tokio::time::sleep(PAST_RECONNECT_PAUSE).await;
         let responses: BTreeMap<String, HelloResult> = self.discovery.call_all_and(more).await;
@@ -36,7 +36,7 @@ impl Recoverer {
         if state.cluster_version() < OLDEST_SERVED_VERSION {
             self.check_releases(&responses).await?;
         }
-        let mut call = RollCall::default();
+        let mut call = Participants::default();
         let mut survivors: BTreeMap<u64, &pb::HelloReply> = BTreeMap::new();
         for (address, hello) in &responses {
             let Ok(hello) = hello else { continue };

@@ -31,7 +31,7 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Takes the steps that fall to this node.
 #[derive(Clone)]
-pub(crate) struct Settler {
+pub(crate) struct Finisher {
     pub(crate) states: watch::Receiver<Arc<MetaState>>,
     /// The cluster that this process was started in. A copy restarts with its new id first.
     pub(crate) cluster: ClusterId,
@@ -42,7 +42,7 @@ pub(crate) struct Settler {
     pub(crate) tier: Arc<Tier>,
 }
 
-impl Settler {
+impl Finisher {
     pub(crate) async fn run(self) {
         let mut states = self.states.clone();
         loop {

@@ -25,7 +25,7 @@ struct Arrival {
     at_ms: Option<u64>,
 }
 
-/// The part of [`Site`] that outlives the process.
+/// The part of [`OwnAddresses`] that outlives the process.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Claim {
@@ -39,7 +39,7 @@ pub(super) struct Claim {
 }
 
 #[derive(Default)]
-pub(super) struct Site {
+pub(super) struct OwnAddresses {
     pub(super) claim: Claim,
     /// The time for which the node has had a majority without a break.
     working: Option<Range<Instant>>,
@@ -48,7 +48,7 @@ pub(super) struct Site {
     neighbours: Vec<Neighbour>,
 }
 
-impl Site {
+impl OwnAddresses {
     fn working_since(&self) -> Option<Instant> {
         let working = self.working.as_ref()?;
         (working.end.elapsed() < LAPSE).then_some(working.start)

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 
-use weir_consensus::peer::Screen;
+use weir_consensus::peer::PeerFilter;
 use weir_consensus::raft::Guards;
 use weir_journal::Journal;
 use weir_meta::is_later;
@@ -70,7 +70,7 @@ impl State {
     }
 }
 
-impl Screen for Standing {
+impl PeerFilter for Standing {
     fn describe(&self, node: u64) -> Option<Sender> {
         let state = self.state.lock();
         let position = state.position();
@@ -98,7 +98,7 @@ impl Screen for Standing {
             return !state.is_isolated();
         };
         state.note_caller(&sender.address);
-        let is_admitted = self.screen(&mut state, sender);
+        let is_admitted = self.filter(&mut state, sender);
         if is_admitted {
             state.evidence.refused.remove(&sender.node);
         } else {
@@ -113,7 +113,7 @@ impl Screen for Standing {
 }
 
 impl Standing {
-    fn screen(&self, state: &mut State, sender: &Sender) -> bool {
+    fn filter(&self, state: &mut State, sender: &Sender) -> bool {
         if let Some((own, theirs)) = state.history.zip(sender.history)
             && own != theirs
         {
