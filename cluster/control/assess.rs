@@ -5,9 +5,9 @@ use weir_mutant::Mutant;
 use weir_protocol::feature::OLDEST_SERVED_VERSION;
 use weir_protocol::reason::FaultReason;
 
-use crate::group::{Group, HealthIssue};
-use crate::health::{Diagnosis, LocalFacts, ReplicaState};
-use crate::replicas::ReplicaManager;
+use crate::base::health::{Diagnosis, LocalFacts, ReplicaState};
+use crate::replication::group::{Group, HealthIssue};
+use crate::replication::replicas::ReplicaManager;
 
 /// Brings the node's status up to date.
 pub(crate) fn assess(state: &MetaState, manager: &ReplicaManager) -> Diagnosis {

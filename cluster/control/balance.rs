@@ -8,7 +8,7 @@ use weir_meta::{GroupId, MetaState, NodeId};
 
 use super::reconcile::Reconciler;
 use super::survey::in_use;
-use crate::replicas::calls::transfer_leadership;
+use crate::replication::replicas::calls::transfer_leadership;
 
 impl Reconciler {
     /// Asks for the transfers that would spread `leaders` more evenly. A later round repeats those that fail.

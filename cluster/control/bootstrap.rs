@@ -25,8 +25,8 @@ use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::identity::Member;
 use super::reminder::Reminder;
-use crate::history::Standing;
-use crate::limits::PING_INTERVAL;
+use crate::base::history::Standing;
+use crate::base::limits::PING_INTERVAL;
 
 /// Pause between two attempts to reach the other nodes.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);

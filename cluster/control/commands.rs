@@ -12,8 +12,8 @@ use weir_consensus::raft::{LeaderHint, Replica, WriteError};
 use weir_meta::{Command, MetaError, Outcome, Request};
 use weir_proto::{control as pb, raft};
 
-use crate::limits::{COMMAND_ATTEMPT_TIMEOUT, LEADER_PAUSE};
-use crate::replicas::calls::group_status;
+use crate::base::limits::{COMMAND_ATTEMPT_TIMEOUT, LEADER_PAUSE};
+use crate::replication::replicas::calls::group_status;
 
 /// Timeout of a command, retries included.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);

@@ -13,7 +13,7 @@ use weir_meta::{NodeId, NodeState, NodeUuid, is_later};
 use weir_proto::control as pb;
 
 use super::meta_group_state::MetaGroupState;
-use crate::history::Standing;
+use crate::base::history::Standing;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 

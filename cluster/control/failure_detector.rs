@@ -18,9 +18,9 @@ use weir_proto::control as pb;
 use weir_protocol::Timestamp;
 
 use super::handover::is_majority;
-use crate::health::{Cause, HealthState, PeerReport, Ping, Status};
-use crate::limits::SURVEY_TIMEOUT;
-use crate::time::ClusterTime;
+use crate::base::health::{Cause, HealthState, PeerReport, Ping, Status};
+use crate::base::limits::SURVEY_TIMEOUT;
+use crate::base::time::ClusterTime;
 
 /// The node that leads a replica's group. `None` if it does not respond, or a majority does not.
 pub(crate) fn leading_node(replica: &Replica, peers: &Peers) -> Option<u64> {

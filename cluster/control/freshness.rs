@@ -8,7 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
 use super::Commands;
-use crate::replicas::calls::group_status;
+use crate::replication::replicas::calls::group_status;
 
 /// How long this node may take to apply a voter's log. That may never happen, if the entries were not committed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -12,8 +12,8 @@ use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 use weir_proto::control as pb;
 use weir_protocol::Timestamp;
 
-use crate::health::{Cause, Diagnosis, Fitness, PeerReport, Status};
-use crate::limits::PING_INTERVAL;
+use crate::base::health::{Cause, Diagnosis, Fitness, PeerReport, Status};
+use crate::base::limits::PING_INTERVAL;
 
 /// A sick leader is muted after so many rounds in which a transfer has not worked.
 const TRANSFER_ROUNDS: u32 = 3;

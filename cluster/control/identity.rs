@@ -11,8 +11,8 @@ use weir_meta::{ClusterId, Command, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control::JoinReply;
 use weir_proto::meta::Auth;
 
-use crate::disk::{JOURNAL_DIR, damage, has_segments, is_damage, read, seal, unseal, write_atomically};
-use crate::replicas::{GROUPS_DIR, store_file};
+use crate::base::disk::{JOURNAL_DIR, damage, has_segments, is_damage, read, seal, unseal, write_atomically};
+use crate::replication::replicas::{GROUPS_DIR, store_file};
 
 pub(crate) const IDENTITY_FILE: &str = "identity.json";
 

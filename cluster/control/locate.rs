@@ -12,7 +12,7 @@ use weir_consensus::peer::Peers;
 use super::commands::Commands;
 use super::discovery::{Discovery, HelloResult};
 use super::reminder::Reminder;
-use crate::replicas::calls::group_status;
+use crate::replication::replicas::calls::group_status;
 
 /// How often a node without a leader checks for one and searches for the other nodes.
 const PAUSE_WITHOUT_LEADER: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ use weir_meta::{MetaState, NodeId};
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
 use super::survey::{Survey, in_use};
-use crate::replicas::calls::group_status;
+use crate::replication::replicas::calls::group_status;
 
 /// How long followers get to store the entries that their leader had when the check began.
 const CATCH_UP_TIME: Duration = Duration::from_millis(300);

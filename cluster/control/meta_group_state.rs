@@ -20,7 +20,7 @@ use weir_protocol::invariant::{IS_THOROUGH, META_IS_CONSISTENT};
 use weir_storage::StoreFiles;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::disk::{SnapshotMark, damage, read, write_atomically};
+use crate::base::disk::{SnapshotMark, damage, read, write_atomically};
 
 /// Layout of the file: checksum of the rest, length of the position, position, state.
 const HEAD_BYTES: usize = 8;

@@ -13,8 +13,8 @@ use super::handover::{Handover, Round};
 use super::progress::ReplicaMeters;
 use super::succession::elect_successor;
 use super::{Commands, MetaGroupState};
-use crate::limits::PING_INTERVAL;
-use crate::replicas::ReplicaManager;
+use crate::base::limits::PING_INTERVAL;
+use crate::replication::replicas::ReplicaManager;
 
 /// Holds only weak references, so that it does not keep a closed node alive.
 #[derive(Clone)]

@@ -12,7 +12,7 @@ use weir_meta::plan::is_stranded;
 use weir_meta::{Command, GroupId, GroupInfo, MetaState, NodeId, Replica, ReplicaId};
 
 use super::reconcile::{Reconciler, all_voters, is_caught_up};
-use crate::replicas::calls::{
+use crate::replication::replicas::calls::{
     add_learner, change_members, group_status, has_caught_up, leads, remove_learners, set_voters, transfer_leadership,
 };
 

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use weir_consensus::raft::{LogProgress, Replica, next_round};
 use weir_journal::{Callback, Journal, ReplicaKey, SpaceStatus};
 
-use crate::health::HealthState;
-use crate::limits::{PING_INTERVAL, UNACKNOWLEDGED_GRACE};
+use crate::base::health::HealthState;
+use crate::base::limits::{PING_INTERVAL, UNACKNOWLEDGED_GRACE};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 

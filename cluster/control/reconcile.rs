@@ -19,8 +19,8 @@ use super::commands::Commands;
 use super::meta_group_state::MetaGroupState;
 use super::splits::Retries;
 use super::survey::{Survey, in_use};
-use crate::health::HealthState;
-use crate::lease::{Leases, Waiter, Work};
+use crate::base::health::HealthState;
+use crate::replication::lease::{Leases, Waiter, Work};
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 

@@ -70,7 +70,7 @@ pub(crate) fn differences(by_node: &BTreeMap<u64, pb::SharedSettings>) -> BTreeM
         let mut values = Vec::from_iter(values);
         values.sort_by_key(|(_, nodes)| (std::cmp::Reverse(nodes.len()), nodes.first().copied()));
         let describe = |(index, (value, nodes)): (usize, &(&str, BTreeSet<u64>))| {
-            let nodes = crate::text::nodes(nodes.iter().copied());
+            let nodes = crate::base::text::nodes(nodes.iter().copied());
             match (is_secret, index) {
                 (true, 0) => format!("one secret on {nodes}"),
                 (true, _) => format!("another on {nodes}"),

@@ -10,8 +10,8 @@ use weir_proto::control::TierReport;
 
 use super::reconcile::Reconciler;
 use super::survey::{Surveyed, in_use, newest_tiers};
-use crate::background::Backoff;
-use crate::lease::Waiter;
+use crate::base::background::Backoff;
+use crate::replication::lease::Waiter;
 
 /// A store of this size takes about two minutes to move.
 const DEFAULT_MAX_GROUP_BYTES: u64 = 8 << 30;

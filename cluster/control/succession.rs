@@ -9,7 +9,7 @@ use std::time::Duration;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::{Replica, ReplicaStatus};
 
-use crate::replicas::calls::group_status;
+use crate::replication::replicas::calls::group_status;
 
 /// Pause between two checks whether this replica should lead, and the number of checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -15,9 +15,9 @@ use weir_proto::control as pb;
 use weir_protocol::Timestamp;
 
 use super::meta_group_state::MetaGroupState;
-use crate::health::Fitness;
-use crate::limits::{CLOCK_PAUSE, SURVEY_INTERVAL, SURVEY_TIMEOUT};
-use crate::time::{ClusterTime, MAX_CLOCK_ERROR_MS, OtherClocks};
+use crate::base::health::Fitness;
+use crate::base::limits::{CLOCK_PAUSE, SURVEY_INTERVAL, SURVEY_TIMEOUT};
+use crate::base::time::{ClusterTime, MAX_CLOCK_ERROR_MS, OtherClocks};
 
 /// A node's response.
 #[derive(Debug, Clone, PartialEq)]

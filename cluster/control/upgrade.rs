@@ -13,7 +13,7 @@ use weir_protocol::feature::OLDEST_SERVED_VERSION;
 use super::commands::{CommandError, Commands};
 use super::meta_group_state::MetaGroupState;
 use super::survey::{Survey, in_use};
-use crate::limits::{LEADER_PAUSE, SURVEY_INTERVAL};
+use crate::base::limits::{LEADER_PAUSE, SURVEY_INTERVAL};
 
 /// Why the cluster version was not raised.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

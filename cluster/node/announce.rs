@@ -9,7 +9,7 @@ use weir_consensus::peer::{Method, Peers};
 use weir_meta::{Address, Addresses, Command, MetaError, NewNode, NodeId};
 use weir_proto::control::HelloReply;
 
-use crate::background::Backoff;
+use crate::base::background::Backoff;
 use crate::control::{CommandError, Commands, MetaGroupState};
 
 /// Pause after a failed attempt.

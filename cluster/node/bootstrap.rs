@@ -8,9 +8,9 @@ use weir_meta::{Command, MetaState, NewNode, NodeId, Zone};
 
 use super::data_directory::DataDirectory;
 use super::options::{NodeOptions, OpenError};
+use crate::base::limits::LEADER_PAUSE;
 use crate::control::{CommandError, Commands, Identity, Member, MetaGroupState, NodeDescription};
-use crate::limits::LEADER_PAUSE;
-use crate::replicas::{GROUPS_DIR, StorageKind, replica_dir, store_file};
+use crate::replication::replicas::{GROUPS_DIR, StorageKind, replica_dir, store_file};
 
 /// Describes this node for bootstrapping or joining a cluster.
 pub(super) fn describe_node(options: &NodeOptions, identity: &Identity) -> Result<NodeDescription, OpenError> {

@@ -11,10 +11,10 @@ use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::options::{NodeOptions, OpenError, RestoreHook};
 use super::peer_endpoint::NodeState;
+use crate::base::disk::{DiskSpace, META_DIR, MemoryDisk, read};
+use crate::base::history::Files;
 use crate::control::{Identity, Member, MetaGroupState, NodeDescription, bootstrap, check_restored};
-use crate::disk::{DiskSpace, META_DIR, MemoryDisk, read};
-use crate::history::Files;
-use crate::replicas::StorageKind;
+use crate::replication::replicas::StorageKind;
 
 /// The data directory, and the identity in it.
 pub(super) struct DataDirectory {

@@ -8,9 +8,9 @@ use tokio::time::{Instant, sleep};
 use weir_consensus::raft::rest;
 use weir_storage::contract::Replication;
 
-use crate::health::StoreLoad;
-use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::replicas::ReplicaManager;
+use crate::base::health::StoreLoad;
+use crate::base::limits::HOUSEKEEPING_INTERVAL;
+use crate::replication::replicas::ReplicaManager;
 
 const AT_LIMIT: &str = "weir_disk_at_limit";
 const DISK_MILLISECONDS: &str = "weir_store_disk_milliseconds_total";

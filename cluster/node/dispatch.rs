@@ -17,20 +17,20 @@ use weir_proto::control as pb;
 use weir_proto::peer::Frame;
 use weir_protocol::Timestamp;
 
+use crate::base::health::HealthState;
+use crate::base::history::Standing;
+use crate::base::limits::READ_TIMEOUT;
+use crate::base::time::ClusterTime;
 use crate::control::{CommandError, Commands, MetaGroupState, OwnSettings, Process};
-use crate::erasure::{self, Eraser};
-use crate::health::HealthState;
-use crate::history::Standing;
-use crate::lease::Leases;
-use crate::limits::READ_TIMEOUT;
-use crate::recovery::Recoverer;
-use crate::repair::Repairs;
-use crate::replicas::calls::status_to_pb;
-use crate::replicas::{ReplicaManager, addresses};
-use crate::streams::ClusterStreams;
-use crate::tier::{self, Tier};
-use crate::time::ClusterTime;
-use crate::{fork, retention, subscription};
+use crate::features::streams::ClusterStreams;
+use crate::features::tier::{self, Tier};
+use crate::features::{fork, retention, subscription};
+use crate::operations::erasure::{self, Eraser};
+use crate::operations::recovery::Recoverer;
+use crate::operations::repair::Repairs;
+use crate::replication::lease::Leases;
+use crate::replication::replicas::calls::status_to_pb;
+use crate::replication::replicas::{ReplicaManager, addresses};
 
 /// This node's description of itself.
 #[derive(Debug, Clone, Default)]
@@ -73,7 +73,7 @@ pub(super) struct MemberParts {
     pub(super) eraser: Arc<Eraser>,
     pub(super) leases: Arc<Leases>,
     pub(super) tier: Arc<Tier>,
-    pub(super) splitter: Arc<crate::split::Splitter>,
+    pub(super) splitter: Arc<crate::operations::split::Splitter>,
     pub(super) streams: Arc<ClusterStreams>,
     pub(super) recoverer: Arc<Recoverer>,
     /// Held while a damaged node's request to rejoin is decided.
@@ -274,7 +274,7 @@ impl Dispatcher {
                 (None, _) => (Status::Unavailable, EMPTY_BODY),
                 (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
             },
-            Method::Recent => match (self.member.get(), crate::recent::Query::decode(frame.body)) {
+            Method::Recent => match (self.member.get(), crate::base::recent::Query::decode(frame.body)) {
                 (Some(parts), Ok(query)) => (
                     Status::Done,
                     parts.manager.context().recent.find(&query).encode_to_vec().into(),
@@ -396,7 +396,7 @@ impl Dispatcher {
             Method::ConfirmIntact => Ok(parts.tier.serve_confirm_intact(&group).await),
             Method::PendingDrops => erasure::serve_pending_drops(&group, frame.body).await,
             Method::Policies => retention::serve_policies(&group, frame.body).await,
-            Method::Usage => crate::streams::serve_usage(&group, frame.body).await,
+            Method::Usage => crate::features::streams::serve_usage(&group, frame.body).await,
             Method::ChildTotals => retention::serve_child_totals(&group, frame.body).await,
             _ => group.serve(&local, method, frame.body, permit).await,
         };

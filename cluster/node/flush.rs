@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::replicas::ReplicaManager;
+use crate::base::limits::HOUSEKEEPING_INTERVAL;
+use crate::replication::replicas::ReplicaManager;
 
 const MEMTABLE_BYTES: &str = "weir_memtable_bytes";
 

@@ -16,8 +16,8 @@ use weir_meta::{GroupId, MetaState};
 use super::Node;
 use super::data_directory::DataDirectory;
 use super::options::OpenError;
-use crate::disk::{read, write_atomically};
-use crate::history::{Isolation, Standing};
+use crate::base::disk::{read, write_atomically};
+use crate::base::history::{Isolation, Standing};
 
 const FILE: &str = "forced-new-cluster";
 const BEGUN: &[u8] = b"begun\n";

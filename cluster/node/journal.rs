@@ -14,9 +14,9 @@ use super::data_directory::DataDirectory;
 use super::journal_volume;
 use super::memory::MemoryBudget;
 use super::options::OpenError;
-use crate::background::Supervisor;
+use crate::base::background::Supervisor;
+use crate::base::disk::{DiskSpace, JOURNAL_DIR, LogLimits, MemoryDisk, ReserveAwareDisk, has_segments};
 use crate::control::Member;
-use crate::disk::{DiskSpace, JOURNAL_DIR, LogLimits, MemoryDisk, ReserveAwareDisk, has_segments};
 
 /// With more segments, the journal moves live entries forward. One segment fewer is its smallest budget: 512 MiB.
 const MAX_SEGMENTS: usize = 9;

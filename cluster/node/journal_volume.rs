@@ -9,7 +9,7 @@ use std::path::Path;
 use weir_journal::Disk;
 
 use super::options::OpenError;
-use crate::disk::{DiskSpace, JOURNAL_DIR, is_on_another_disk, write_atomically};
+use crate::base::disk::{DiskSpace, JOURNAL_DIR, is_on_another_disk, write_atomically};
 
 const MARKER_FILE: &str = "JOURNAL_VOLUME";
 const FREE_BYTES: &str = "weir_journal_free_bytes";

@@ -7,13 +7,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::disk::MAX_MEMORY_JOURNAL_BYTES;
-use crate::replicas::ReplicaManager;
+use crate::base::disk::MAX_MEMORY_JOURNAL_BYTES;
+use crate::replication::replicas::ReplicaManager;
 
 /// In place of the setting. It matters only for the meta group, whose entries are moved on at each step.
 pub(super) const KEEP_LOG_BYTES: u64 = 4096;
 
-/// The journal is emptied when it has this size. Writes [wait](crate::disk::DiskSpace::until_journal_is_small) at twice that.
+/// The journal is emptied when it has this size. Writes [wait](crate::base::disk::DiskSpace::until_journal_is_small) at twice that.
 const STEP_BYTES: u64 = MAX_MEMORY_JOURNAL_BYTES / 2;
 
 /// A purge takes effect a moment after its checkpoint, and so does an erasure.

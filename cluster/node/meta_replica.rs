@@ -10,9 +10,9 @@ use weir_journal::{Journal, ReplicaKey};
 use super::data_directory::DataDirectory;
 use super::options::{Failure, OpenError};
 use super::peer_links::PeerLinks;
+use crate::base::disk::{JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
 use crate::control::{Commands, Member, MetaGroupState, StateFile};
-use crate::disk::{JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
-use crate::replicas::StoreOptions;
+use crate::replication::replicas::StoreOptions;
 
 fn meta_file(member: &Member) -> String {
     format!("{}.state", member.meta_replica.0)

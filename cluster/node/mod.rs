@@ -61,14 +61,14 @@ use weir_protocol::Clock;
 use weir_protocol::api::StreamApi;
 use weir_subscription::api::SubscriptionApi;
 
-use crate::admin::Admin;
+use crate::base::limits::LEADER_PAUSE;
+use crate::base::time::ClusterTime;
 use crate::control::MetaGroupState;
-use crate::limits::LEADER_PAUSE;
-use crate::repair::RepairOptions;
-use crate::replicas::ReplicaManager;
-use crate::streams::{ClusterStreams, EpochStreams};
-use crate::subscription::Service;
-use crate::time::ClusterTime;
+use crate::features::streams::{ClusterStreams, EpochStreams};
+use crate::features::subscription::Service;
+use crate::operations::admin::Admin;
+use crate::operations::repair::RepairOptions;
+use crate::replication::replicas::ReplicaManager;
 
 pub use memory::MemoryBudget;
 pub use options::{CloseError, NodeOptions, OpenError, RestoreHook};

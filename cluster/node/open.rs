@@ -34,23 +34,23 @@ use super::restart::Restart;
 use super::shared_port::SharedPort;
 use super::tasks::{Tasks, first_failure};
 use super::{Node, Threads, force_new_cluster};
-use crate::background::Supervisor;
+use crate::base::background::Supervisor;
+use crate::base::disk::DiskSpace;
+use crate::base::history::{Standing, run_id};
 use crate::control::{Discovery, DiskError, Locator, Member, NodeDescription, SplitOptions, Survey, in_use};
-use crate::copy::Copier;
-use crate::disk::DiskSpace;
-use crate::erasure::Eraser;
-use crate::group::{ColdTier, NodeContext, Prefetcher, Routing, RoutingTable};
-use crate::history::{Standing, run_id};
-use crate::lease::Leases;
-use crate::recovery::{Recoverer, superseded_at_start};
-use crate::repair::{NodeFiles, RepairOptions, Repairs};
-use crate::replicas::{
+use crate::features::streams::ClusterStreams;
+use crate::features::subscription::{DeliveryOptions, Service};
+use crate::features::tier::{Tier, TierOptions};
+use crate::operations::copy::Copier;
+use crate::operations::erasure::Eraser;
+use crate::operations::recovery::{Recoverer, superseded_at_start};
+use crate::operations::repair::{NodeFiles, RepairOptions, Repairs};
+use crate::operations::split::Splitter;
+use crate::replication::group::{ColdTier, NodeContext, Prefetcher, Routing, RoutingTable};
+use crate::replication::lease::Leases;
+use crate::replication::replicas::{
     GROUPS_DIR, HostError, ReplicaManager, Router, StorageKind, StoreOptions, addresses, routing_table,
 };
-use crate::split::Splitter;
-use crate::streams::ClusterStreams;
-use crate::subscription::{DeliveryOptions, Service};
-use crate::tier::{Tier, TierOptions};
 
 impl Node {
     /// Opens a node. The first start bootstraps or joins a cluster. Later ones recover the node's state, also after a crash.

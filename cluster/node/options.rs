@@ -13,11 +13,11 @@ use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::Platform;
 use super::memory::MemoryBudget;
+use crate::base::time::SystemClock;
 use crate::control::{BootstrapError, DiskError, IdentityError, OwnSettings, SplitOptions};
-use crate::replicas::StorageKind;
-use crate::subscription::DeliveryOptions;
-use crate::tier::TierOptions;
-use crate::time::SystemClock;
+use crate::features::subscription::DeliveryOptions;
+use crate::features::tier::TierOptions;
+use crate::replication::replicas::StorageKind;
 
 /// Whoever sets [`NodeOptions::keep_log_bytes`] below this wants a short log, also while a member is away.
 const DEFAULT_KEEP_LOG_BYTES: u64 = 64 << 20;

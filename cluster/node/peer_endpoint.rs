@@ -11,11 +11,11 @@ use weir_meta::ClusterId;
 use super::dispatch::{Dispatcher, Hello, MemberParts, SharedDispatcher};
 use super::memory::MemoryBudget;
 use super::options::NodeOptions;
-use crate::background::Supervisor;
+use crate::base::background::Supervisor;
+use crate::base::health::HealthState;
+use crate::base::history::Standing;
+use crate::base::time::ClusterTime;
 use crate::control::{Identity, Member, OwnSettings, Process};
-use crate::health::HealthState;
-use crate::history::Standing;
-use crate::time::ClusterTime;
 
 /// This node's description of itself, for its responses to `Hello`.
 pub(super) fn hello(options: &NodeOptions, identity: &Identity) -> Hello {
@@ -124,7 +124,7 @@ mod tests {
         let mut identity = Identity::generate();
         let state = NodeState {
             versions: Arc::default(),
-            time: Arc::new(ClusterTime::new(Arc::new(crate::time::SystemClock))),
+            time: Arc::new(ClusterTime::new(Arc::new(crate::base::time::SystemClock))),
             health: Arc::default(),
             process: Process::default(),
             standing: Arc::default(),

@@ -18,14 +18,14 @@ use weir_storage::features::{subscriptions, tier};
 use weir_storage::{ChildProgress, StoreFiles};
 use weir_subscription::{Notification, Subscription};
 
-use crate::codec::proposal_from_pb;
+use crate::base::codec::proposal_from_pb;
+use crate::base::disk::StoreFile;
+use crate::base::time::ClusterTime;
 use crate::control::MetaGroupState;
-use crate::disk::StoreFile;
-use crate::group::{Replies, StoreKind, StreamsState};
-use crate::replicas::ReplicaManager;
-use crate::subscription::Service;
-use crate::tier::Tier;
-use crate::time::ClusterTime;
+use crate::features::subscription::Service;
+use crate::features::tier::Tier;
+use crate::replication::group::{Replies, StoreKind, StreamsState};
+use crate::replication::replicas::ReplicaManager;
 
 /// Access to the replicas on a node.
 #[derive(Clone)]
@@ -106,7 +106,7 @@ impl Probe {
     /// The group of each slot, according to this node.
     #[must_use]
     pub fn slots(&self) -> Vec<u64> {
-        crate::replicas::routing_table(&self.meta_machine.states().borrow()).slots
+        crate::replication::replicas::routing_table(&self.meta_machine.states().borrow()).slots
     }
 
     /// The meta group's state on this node.
@@ -305,7 +305,7 @@ impl Replay {
                 _ => return Err(io::Error::other("the group is not fenced")),
             }
         }
-        let position = crate::replicas::first_position(members, fenced_at);
+        let position = crate::replication::replicas::first_position(members, fenced_at);
         child.finish(position.encode_to_vec().into()).map_err(io::Error::other)
     }
 

@@ -14,7 +14,7 @@ use weir_proto::control::{self as pb};
 
 use super::dispatch::MemberParts;
 use crate::control::{CommandError, StillNeeded};
-use crate::replicas::{Inclusion, addresses, inclusion};
+use crate::replication::replicas::{Inclusion, addresses, inclusion};
 
 /// Timeout for a majority to confirm that this node leads the meta group.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);

@@ -33,12 +33,12 @@ use super::force_new_cluster;
 use super::options::{NodeOptions, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
 use super::restart::Restart;
-use crate::background::Supervisor;
+use crate::base::background::Supervisor;
+use crate::base::disk::{JOURNAL_DIR, read, seal, unseal, write_atomically};
+use crate::base::history::{Isolation, Standing};
 use crate::control::{Discovery, Identity, Member, Reminder};
-use crate::disk::{JOURNAL_DIR, read, seal, unseal, write_atomically};
-use crate::history::{Isolation, Standing};
-use crate::repair::OldFiles;
-use crate::replicas::{ReplicaManager, addresses};
+use crate::operations::repair::OldFiles;
+use crate::replication::replicas::{ReplicaManager, addresses};
 
 const INTENT_FILE: &str = "rejoin.json";
 

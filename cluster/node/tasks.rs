@@ -11,23 +11,23 @@ use weir_journal::{Journal, ReplicaKey};
 use weir_meta::{ClusterId, MetaState, NewNode, NodeId};
 
 use super::announce::Announcer;
-use crate::admin::{Admin, AdminInputs};
-use crate::background::{Duty, Supervisor};
+use crate::base::background::{Duty, Supervisor};
+use crate::base::limits::HOUSEKEEPING_INTERVAL;
 use crate::control::{
     self, AuthRecorder, Commands, MetaGroupState, Reconciler, ReplicaHealth, Sampler, Survey, Upgrader, reconcile,
 };
-use crate::erasure::Eraser;
-use crate::fork;
-use crate::group::Routing;
-use crate::lease::Leases;
-use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::recovery::{Finisher, Recoverer};
-use crate::repair::Repairs;
-use crate::replicas::{ReplicaManager, addresses, routing_table};
-use crate::retention;
-use crate::streams::ClusterStreams;
-use crate::subscription::{self, Service};
-use crate::tier;
+use crate::features::fork;
+use crate::features::retention;
+use crate::features::streams::ClusterStreams;
+use crate::features::subscription::{self, Service};
+use crate::features::tier;
+use crate::operations::admin::{Admin, AdminInputs};
+use crate::operations::erasure::Eraser;
+use crate::operations::recovery::{Finisher, Recoverer};
+use crate::operations::repair::Repairs;
+use crate::replication::group::Routing;
+use crate::replication::lease::Leases;
+use crate::replication::replicas::{ReplicaManager, addresses, routing_table};
 
 /// How often to check whether a replica or the journal has failed.
 const WATCH_PAUSE: Duration = Duration::from_millis(200);
@@ -57,7 +57,7 @@ pub(super) struct Tasks {
     pub(super) repairs: Arc<Repairs>,
     pub(super) eraser: Arc<Eraser>,
     pub(super) leases: Arc<Leases>,
-    pub(super) splitter: Arc<crate::split::Splitter>,
+    pub(super) splitter: Arc<crate::operations::split::Splitter>,
     pub(super) recoverer: Arc<Recoverer>,
     pub(super) streams: Arc<ClusterStreams>,
     pub(super) subscriptions: Arc<Service>,

@@ -96,7 +96,7 @@ impl<S: Subscriber> Layer<S> for Collector {
             return;
         }
         let line = line_of(event);
-        if target.starts_with("weir_cluster::copy") {
+        if target.starts_with("weir_cluster::operations::copy") {
             for_concerned_tests(|state| state.copies += 1);
         }
         let Some(alarm) = Alarm::of(&line) else {

@@ -136,7 +136,7 @@ impl Alarms {
             _ if is_from(&self.damaged, line) => false,
             _ if is_from(&self.rejoining, line) && is_about_rejoin(line) => false,
             Alarm::Repair if is_from(&self.filled, line) => false,
-            Alarm::Repair | Alarm::Damage => !(self.may_lose_objects && line.contains("weir_cluster::tier")),
+            Alarm::Repair | Alarm::Damage => !(self.may_lose_objects && line.contains("weir_cluster::features::tier")),
         };
         if let Some((_, line)) = logged.into_iter().find(is_false) {
             return Err(violated(INVARIANT, line));
@@ -198,7 +198,7 @@ mod tests {
         assert!(is_found(&mut alarms, "invariant violated: a term never goes back"));
         alarms.expect_lost_objects();
         assert!(is_found(&mut alarms, "replica is damaged"));
-        note_line("n1", "ERROR weir_cluster::tier::monitor: tiered data is lost");
+        note_line("n1", "ERROR weir_cluster::features::tier::monitor: tiered data is lost");
         assert_eq!(alarms.check(&[]), Ok(()));
         assert!(is_found(&mut alarms, "a replica has diverged"));
         alarms.expect_other_history();

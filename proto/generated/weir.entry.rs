@@ -511,7 +511,7 @@ pub struct Expired {
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
-/// Why a command was refused. `cluster/codec/failure.rs` defines the codes, and which of the other fields each one uses.
+/// Why a command was refused. `cluster/base/codec/failure.rs` defines the codes, and which of the other fields each one uses.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Failure {
     #[prost(uint32, tag = "1")]

@@ -222,7 +222,7 @@ pub struct DroppedGroup {
     #[prost(uint64, tag = "2")]
     pub at: u64,
 }
-/// The markers that the cluster may have written to its bucket: see `cluster/tier/owner.rs`.
+/// The markers that the cluster may have written to its bucket: see `cluster/features/tier/owner.rs`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Markers {
     /// The last one that most nodes have read.

@@ -21,7 +21,7 @@ pub struct Piece {
     #[prost(uint64, tag = "2")]
     pub total_bytes: u64,
 }
-/// What a node says about itself with every message: see `cluster/history`.
+/// What a node says about itself with every message: see `cluster/base/history`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Sender {
     #[prost(uint64, tag = "1")]

@@ -46,7 +46,7 @@ fn lead_with(cluster: &mut Cluster, node: usize, flags: &[&str]) {
 }
 
 /// With these flags, a leader logs why a round of uploads has failed.
-const LOG_ROUNDS: [&str; 2] = ["--log-filter", "info,weir_cluster::tier::lead=debug"];
+const LOG_ROUNDS: [&str; 2] = ["--log-filter", "info,weir_cluster::features::tier::lead=debug"];
 
 /// The age at which even a small payload is due: twice `tier_after`.
 const DUE_AGE: Duration = Duration::from_secs(2);
@@ -56,7 +56,7 @@ fn wait_for_refused_upload(cluster: &Cluster, reasons: &[&str]) {
     let has_reason = |line: &str| reasons.iter().any(|reason| line.contains(reason));
     let refusals = || {
         let logs = String::from_iter((0..NODES).map(|node| cluster.log(node)));
-        let is_refusal = |line: &&str| line.contains("DEBUG weir_cluster::tier::lead") && has_reason(line);
+        let is_refusal = |line: &&str| line.contains("DEBUG weir_cluster::features::tier::lead") && has_reason(line);
         logs.lines().filter(is_refusal).count()
     };
     sleep(DUE_AGE);

@@ -36,7 +36,8 @@ fn nodes_of_other_programs_are_watched() {
             .args(lines)))
     };
     let error = "node-2 | 2026-01-01T00:00:00.000000Z ERROR weir_server::run: the storage failed";
-    let damage = "2026-01-01T00:00:00.000000Z ERROR weir_cluster::repair::supervise: replica is damaged group=1";
+    let damage =
+        "2026-01-01T00:00:00.000000Z ERROR weir_cluster::operations::repair::supervise: replica is damaged group=1";
     assert!(failure(|| logs(&[error])).contains(error));
     logs(&[FAULT_MARK, error]);
     assert!(failure(|| logs(&[FAULT_MARK, damage])).contains(damage));

@@ -79,7 +79,7 @@ fn the_files_of_raft_import_only_from_lower_layers() {
 
 #[test]
 fn the_parts_of_a_group_import_only_from_lower_layers() {
-    assert_layered("cluster/group");
+    assert_layered("cluster/replication/group");
 }
 
 #[test]
