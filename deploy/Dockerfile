@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# Build from the top of the checkout:  docker build -f deploy/Dockerfile -t weir:0.1.0 .
+# Build from the top of the checkout:  docker build -f deploy/Dockerfile -t weir:0.2.0 .
 # What the build may see is listed in Dockerfile.dockerignore, beside this file.
 
 # Both stages are of one Debian release, so that the program finds the C library it was linked against.

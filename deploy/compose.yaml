@@ -9,7 +9,7 @@ x-settings: &settings
 
 x-node: &node
   # Built by weir-1, and in no registry.
-  image: weir:0.1.0
+  image: weir:0.2.0
   pull_policy: never
   restart: unless-stopped
   # WEIR_DRAIN_TIMEOUT, and time to transfer leadership and to flush.

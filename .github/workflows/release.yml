@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 drafts a release for x86-64 and arm64: archives, npm packages and wheels for Linux and macOS, Debian
+# A tag such as v0.2.0 drafts a release for x86-64 and arm64: archives, npm packages and wheels for Linux and macOS, Debian
 # packages, an image, and the client packages.
 name: release
 on:

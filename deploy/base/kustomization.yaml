@@ -13,7 +13,7 @@ labels:
       app.kubernetes.io/part-of: weir
 images:
   - name: weir
-    newTag: 0.1.0
+    newTag: 0.2.0
 # The configuration of every node, as the program's environment. What differs from node to node is in
 # statefulset.yaml. The name gets a hash of the content, so a change here restarts the nodes one after the other.
 configMapGenerator:
