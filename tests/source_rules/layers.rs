@@ -60,6 +60,9 @@ fn collect(path: &Path, own: &str, depth: usize, found: &mut Vec<(String, String
 #[test]
 fn the_modules_of_the_cluster_import_only_from_lower_layers() {
     assert_layered("cluster");
+    for layer in ["base", "replication", "features", "operations"] {
+        assert_layered(&format!("cluster/{layer}"));
+    }
 }
 
 #[test]
@@ -84,11 +87,11 @@ fn the_parts_of_a_group_import_only_from_lower_layers() {
 
 #[test]
 fn the_files_of_each_part_of_a_group_form_no_circle() {
-    let group = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster/group");
+    let group = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster/replication/group");
     for entry in fs::read_dir(group).expect("a folder") {
         let part = entry.expect("an entry").path();
         if part.is_dir() && !part.ends_with("tests") {
-            assert_no_circle(&part, "crate::group::");
+            assert_no_circle(&part, "crate::replication::group::");
         }
     }
 }
@@ -129,16 +132,24 @@ fn assert_no_circle(folder: &Path, parent: &str) {
     }
 }
 
-/// `folder` has a crate, or a module at the root of one.
+/// `folder` has a crate, or a module in one.
 fn assert_layered(folder: &str) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder);
     let is_crate = root.join("lib.rs").exists();
     let lib = fs::read_to_string(root.join(if is_crate { "lib.rs" } else { "mod.rs" })).expect("a list of modules");
-    let is_sibling = |name: &str| {
-        let other = root.with_file_name(name);
-        !is_crate && other != root && (other.is_dir() || other.with_extension("rs").exists())
+    let crate_root = root
+        .ancestors()
+        .find(|dir| dir.join("lib.rs").exists())
+        .expect("a crate");
+    let is_outside = |name: &str| {
+        let other = crate_root.join(name);
+        !is_crate && (other.is_dir() || other.with_extension("rs").exists())
     };
-    let own = format!("crate::{}::", folder.rsplit('/').next().unwrap_or_default());
+    let path = root.strip_prefix(crate_root).expect("an ancestor").iter();
+    let own = format!(
+        "crate::{}",
+        String::from_iter(path.map(|name| format!("{}::", name.display())))
+    );
     let layers = layers(&lib);
     let modules = lib
         .lines()
@@ -155,7 +166,7 @@ fn assert_layered(folder: &str) {
             &mut found,
         );
 
-        found.retain(|(_, name)| !is_sibling(name));
+        found.retain(|(_, name)| !is_outside(name));
         // A re-export of `lib.rs` has no layer, and is refused as well.
         found.retain(|(_, name)| name != module && layers.get(name.as_str()).is_none_or(|other| other >= layer));
         assert!(found.is_empty(), "these are not below `{module}`: {found:#?}");

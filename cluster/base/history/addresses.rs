@@ -63,13 +63,13 @@ impl Standing {
         }
         let mut state = self.state.lock();
         let address = state.address.clone();
-        let at_ms = match &state.site.claim.arrival {
+        let at_ms = match &state.addresses.claim.arrival {
             Some(arrival) if arrival.address == address && arrival.cluster == cluster => return,
             None if has_run_before => None,
             _ => Some(now.as_millis()),
         };
         let cluster = cluster.to_owned();
-        state.site.claim.arrival = Some(Arrival {
+        state.addresses.claim.arrival = Some(Arrival {
             cluster,
             address,
             at_ms,
@@ -79,12 +79,12 @@ impl Standing {
 
     pub(crate) fn has_waited(&self) -> bool {
         let state = self.state.lock();
-        state.site.claim.waited_at.as_ref() == Some(&state.address)
+        state.addresses.claim.waited_at.as_ref() == Some(&state.address)
     }
 
     /// Stores that another cluster has looked for its member at this address.
     pub(crate) async fn note_waiting(self: &Arc<Self>) {
-        self.change(|state| state.site.claim.waited_at = Some(state.address.clone()));
+        self.change(|state| state.addresses.claim.waited_at = Some(state.address.clone()));
         self.save().await;
     }
 
@@ -95,7 +95,7 @@ impl Standing {
 
     /// Notes that the cluster held its addresses at this time: all members responded, or it worked beside an intruder.
     pub(crate) fn confirm(&self, at: Timestamp) {
-        self.state.lock().site.claim.confirmed_at_ms = Some(at.as_millis());
+        self.state.lock().addresses.claim.confirmed_at_ms = Some(at.as_millis());
         self.unsaved.notify_one();
     }
 
@@ -103,18 +103,21 @@ impl Standing {
     pub(crate) fn note_majority(&self, has_majority: bool) {
         let mut state = self.state.lock();
         let now = Instant::now();
-        let since = state.site.working_since().unwrap_or(now);
-        state.site.working = (has_majority && state.phase.verdict().is_none()).then_some(since..now);
+        let since = state.addresses.working_since().unwrap_or(now);
+        state.addresses.working = (has_majority && state.phase.verdict().is_none()).then_some(since..now);
     }
 
     /// `now` is the machine's time. Nodes exchange only durations, so their clocks need not agree.
     pub(crate) fn tenure(&self, now: Timestamp) -> Tenure {
         let state = self.state.lock();
-        let site = &state.site;
+        let addresses = &state.addresses;
         let since = |at_ms: u64| now.as_millis().saturating_sub(at_ms);
         let age_ms = |arrival: &Arrival| arrival.at_ms.map_or(u64::MAX, since);
-        let working = site.working_since().map(|since| since.elapsed()).unwrap_or_default();
-        let arrival = site
+        let working = addresses
+            .working_since()
+            .map(|since| since.elapsed())
+            .unwrap_or_default();
+        let arrival = addresses
             .claim
             .arrival
             .as_ref()
@@ -123,13 +126,13 @@ impl Standing {
             is_restored: state.rules.is_restored,
             age_ms: arrival.map_or(0, age_ms),
             working_ms: u64::try_from(working.as_millis()).unwrap_or(u64::MAX),
-            confirmed_ms: site.claim.confirmed_at_ms.map(since),
-            met_at: site.claim.met_at.iter().cloned().collect(),
+            confirmed_ms: addresses.claim.confirmed_at_ms.map(since),
+            met_at: addresses.claim.met_at.iter().cloned().collect(),
         }
     }
 
     pub(crate) fn note_visitor(&self, address: &str) {
-        let visitors = &mut self.state.lock().site.visitors;
+        let visitors = &mut self.state.lock().addresses.visitors;
         if !address.is_empty() && visitors.len() < MAX_CALLERS {
             visitors.insert(address.to_owned());
         }
@@ -137,18 +140,18 @@ impl Standing {
 
     /// The addresses of new visitors, and those at which the node has met other clusters.
     pub(crate) fn take_leads(&self) -> BTreeSet<String> {
-        let site = &mut self.state.lock().site;
-        &std::mem::take(&mut site.visitors) | &site.claim.met_at
+        let addresses = &mut self.state.lock().addresses;
+        &std::mem::take(&mut addresses.visitors) | &addresses.claim.met_at
     }
 
     pub(crate) fn neighbours(&self) -> Vec<Neighbour> {
-        self.state.lock().site.neighbours.clone()
+        self.state.lock().addresses.neighbours.clone()
     }
 
     /// What the status says about other clusters. One that has won is a verdict instead.
     pub(crate) fn neighbour_warnings(&self) -> Vec<String> {
-        let site = &self.state.lock().site;
-        site.neighbours.iter().filter_map(warning).collect()
+        let addresses = &self.state.lock().addresses;
+        addresses.neighbours.iter().filter_map(warning).collect()
     }
 
     /// Acts on the result of a round that began in `history`.
@@ -166,7 +169,7 @@ impl Standing {
         }
         self.change(|state| {
             for neighbour in &neighbours {
-                let claim = &mut state.site.claim;
+                let claim = &mut state.addresses.claim;
                 if neighbour.relation != Relation::Stranger {
                     let room = MAX_CALLERS.saturating_sub(claim.met_at.len());
                     claim.met_at.extend(neighbour.addresses.iter().take(room).cloned());
@@ -186,7 +189,7 @@ impl Standing {
                     state.step(Event::Acquit(neighbour.cluster.clone()));
                 }
             }
-            state.site.neighbours = neighbours;
+            state.addresses.neighbours = neighbours;
         });
     }
 }

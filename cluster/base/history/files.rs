@@ -110,7 +110,7 @@ impl Standing {
                 state.evidence.led_in_run = record.led_in_run;
                 state.evidence.has_own_writes = record.has_own_writes;
                 state.marked_history = record.marked_history;
-                state.site.claim = record.claim;
+                state.addresses.claim = record.claim;
                 state.phase = Phase::of(record.verdict, None, record.interrupted_in);
             }
         });
@@ -158,7 +158,7 @@ impl Standing {
                 interrupted_in: phase.interrupted_in(),
                 verdict: phase.verdict().cloned(),
                 marked_history: state.marked_history,
-                claim: state.site.claim.clone(),
+                claim: state.addresses.claim.clone(),
             }
         };
         if saved.as_ref() != Some(&record) {

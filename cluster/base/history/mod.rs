@@ -78,7 +78,7 @@ struct State {
     phase: Phase,
     evidence: Evidence,
     rules: Rules,
-    site: OwnAddresses,
+    addresses: OwnAddresses,
     /// The last forced history for which the file `forced-new-cluster` was written.
     marked_history: u64,
     /// See [`Standing::callers`]. The latest is last. A node and a copy of it have different ones.
