@@ -122,7 +122,7 @@ pub struct StreamUsage {
     pub bytes_per_minute: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Quota {
     pub max_bytes: Option<u64>,

@@ -205,10 +205,11 @@ fn read_page(storage: &dyn Storage, request: &pb::SubscriptionRequest) -> Result
     let Some(list) = &request.list else {
         return Ok(None.into());
     };
-    let mut filter = Filter::default();
-    filter.prefix = &list.prefix;
-    filter.after = list.after.as_deref();
-    filter.linked_to = request.linked_to.as_deref();
+    let filter = Filter {
+        prefix: &list.prefix,
+        after: list.after.as_deref(),
+        linked_to: request.linked_to.as_deref(),
+    };
     let limit = usize::try_from(list.limit).unwrap_or(usize::MAX);
     subscriptions::select_page(storage, filter, limit, bounds(request)).map(Found::of)
 }

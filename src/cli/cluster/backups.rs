@@ -112,7 +112,6 @@ fn state(backup: &ListedBackup) -> (&'static str, Option<&str>) {
         BackupState::Unfinished => ("unfinished", None),
         BackupState::Damaged(problem) => ("damaged", Some(problem)),
         BackupState::Unreadable(problem) => ("unreadable", Some(problem)),
-        _ => ("unknown", None),
     }
 }
 

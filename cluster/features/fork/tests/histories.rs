@@ -26,8 +26,7 @@ fn execute<O: Operation>(one: &MemoryStorage, operation: O, now: Moment) -> O::O
 fn random_offset(random: &mut fastrand::Rng, one: &MemoryStorage, source: &StreamName, now: Moment) -> u64 {
     let read = one
         .read(source, ReadFrom::Start, 1 << 20, now)
-        .map(|read| response(read.value))
-        .map_err(ReadError::from);
+        .map(|read| response(read.value));
     let (_, lengths, ..) = read.unwrap_or_default();
     match random.u8(..4) {
         0 => random.u64(..40),
@@ -116,10 +115,7 @@ async fn run(seed: u64) {
                     _ => ReadFrom::At(Offset::new(random_offset(&mut random, &one, name, now)).unwrap()),
                 };
                 let max_bytes = random.u64(0..60);
-                let expected = one
-                    .read(name, from, max_bytes, now)
-                    .map(|read| response(read.value))
-                    .map_err(ReadError::from);
+                let expected = one.read(name, from, max_bytes, now).map(|read| response(read.value));
                 let read = world.read(name, from, max_bytes).await.map(response);
                 assert_eq!(read, expected, "{context}: {from:?}, {max_bytes}");
                 bytes_read += expected.map_or(0, |(bytes, ..)| bytes.len());
@@ -138,8 +134,7 @@ async fn run(seed: u64) {
         assert_eq!(
             read,
             one.read(name, ReadFrom::Start, 1 << 20, world.clock.now().into())
-                .map(|read| response(read.value))
-                .map_err(ReadError::from),
+                .map(|read| response(read.value)),
             "{name}"
         );
     }

@@ -134,7 +134,7 @@ async fn large_message_from_another_node_counts_as_working_memory() {
     let store = MemoryStorage::new();
     store_large_message(&store);
     let result = store.read(&name(), ReadFrom::Start, 1, Moment::default());
-    let reply = Bytes::from(read_response_to_pb(result.map_err(Into::into)).encode_to_vec());
+    let reply = Bytes::from(read_response_to_pb(result).encode_to_vec());
     let read_remote = async |client: &Client| {
         let respond = async {
             world.until_asked(Method::Read, 1).await;

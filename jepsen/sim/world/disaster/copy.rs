@@ -91,7 +91,7 @@ impl World {
 
     /// Whether any of these nodes says that another cluster uses its folder.
     pub(super) fn is_contested(&self, nodes: &[usize]) -> bool {
-        let mut tiers = nodes.iter().filter_map(|node| self.admin(*node)?.own_tier());
+        let mut tiers = nodes.iter().filter_map(|node| self.admin(*node)?.tier.own_tier());
         tiers.any(|tier| tier.is_contested)
     }
 

@@ -159,7 +159,7 @@ impl World {
     /// A node's id in its cluster.
     fn node_id(&self, node: usize) -> Option<u64> {
         let address = format!("{}:{PEER_PORT}", node_name(node));
-        let mut members = self.admin(node)?.nodes().into_iter();
+        let mut members = self.admin(node)?.overview.nodes().into_iter();
         members.find_map(|member| (member.peer_address == address).then_some(member.id))
     }
 
