@@ -50,7 +50,6 @@ pub mod points {
     };
 }
 pub use base::time::SystemClock;
-#[doc(hidden)]
 pub use base::work::RateMeter;
 pub use control::{
     BootstrapError, CommandError, DiskError, IdentityError, OwnSettings, SharedSettings, SplitOptions, UpgradeError,

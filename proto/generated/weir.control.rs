@@ -716,7 +716,7 @@ pub struct ScrubReply {
     #[prost(string, tag = "22")]
     pub bucket_error: ::prost::alloc::string::String,
 }
-/// A node with a damaged journal, identity or meta state asks to return as a new node. Needs cluster version 6.
+/// A node with a damaged journal, identity or meta state asks to return as a new node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RejoinRequest {
     /// The damaged node.

@@ -7,7 +7,7 @@
 //! | `read` | reads between nodes |
 //! | `fork` | messages between groups about forks |
 //! | `failure` | errors, as numbers that never change |
-//! | `tests` | compares each shape of command and reply with its released bytes |
+//! | `tests` | compares each shape of command and reply with its stored bytes |
 //!
 //! Decoding validates everything. A message that no Weir node would send is refused.
 

@@ -105,7 +105,7 @@ pub(crate) enum Service {
 }
 
 impl Service {
-    /// That of another node. An older release reports at most whether it is ready.
+    /// That of another node. One that is still opening, or does not know the caller yet, sends no report.
     pub(super) fn of(hello: &pb::HelloReply) -> Self {
         let is_ready = hello.health.as_ref().map_or(!hello.starting, |health| health.is_ready);
         match hello.health.as_ref().and_then(|health| health.service) {

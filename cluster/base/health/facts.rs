@@ -109,7 +109,7 @@ pub(super) struct PeerFacts {
     pub(super) report: Option<PeerReport>,
 }
 
-/// What another node says. An older release says only whether it reaches this one, and counts as fast.
+/// What another node says. Before its first round of pings, it says only whether it reaches this one, and counts as fast.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PeerReport {
     /// Its worst recent delays.

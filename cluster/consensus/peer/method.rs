@@ -49,45 +49,45 @@ pub enum Method {
     Copy = 20,
     /// Start a scrub, or get its progress.
     Scrub = 21,
-    /// Read a group's policies. This and the next method need cluster version 5.
+    /// Read a group's policies.
     Policies = 22,
     /// Add up a page of a group's streams.
     Usage = 23,
     /// Get a replica's vote, to confirm a read index.
     CurrentVote = 24,
-    /// Find a message boundary without the cold tier. Needs cluster version 6.
+    /// Find a message boundary without the cold tier.
     LocalBoundary = 35,
-    /// Ask what a node's bucket has. Needs cluster version 6.
+    /// Ask what a node's bucket has.
     CompareBucket = 36,
-    /// Start an erasure, or get its progress. Needs cluster version 6.
+    /// Start an erasure, or get its progress.
     Erase = 37,
-    /// Get the slots that a group owns. This and the next method need cluster version 6.
+    /// Get the slots that a group owns.
     Ownership = 38,
     /// Get a node's progress in a split.
     Split = 39,
-    /// List a group's streams by last update. This and the next method need cluster version 6.
+    /// List a group's streams by last update.
     ListUpdated = 40,
     /// Get a group's totals of some children of policies' prefixes.
     ChildTotals = 41,
-    /// Get a short history from a node's memory. Needs cluster version 6.
+    /// Get a short history from a node's memory.
     Recent = 42,
-    /// Ask whether the bucket has all objects of a group. Needs cluster version 6.
+    /// Ask whether the bucket has all objects of a group.
     ConfirmIntact = 43,
-    /// Get a group's pending cleanup of streams that are gone. Needs cluster version 7.
+    /// Get a group's pending cleanup of streams that are gone.
     PendingDrops = 44,
-    /// Raft: compare the replicas' states. Needs cluster version 7.
+    /// Raft: compare the replicas' states.
     Compare = 45,
     /// A step of a recovery.
     Recover = 46,
     /// The bounds of the terms that a replica knows to be committed.
     CommittedBounds = 47,
-    /// Raft: tell a follower that it needs a copy. Needs cluster version 10.
+    /// Raft: tell a follower that it needs a copy.
     CopyNotice = 48,
-    /// List one level of a group's streams. This and the next method need cluster version 5.
+    /// List one level of a group's streams.
     ListLevel = 26,
     /// Get the names of a stream's forks.
     ForkNames = 27,
-    /// Return as a new node after damage. Needs cluster version 6.
+    /// Return as a new node after damage.
     Rejoin = 30,
 }
 
