@@ -236,8 +236,11 @@ pub fn event(subscription: &Subscription, wake: &Wake, now: Timestamp) -> json::
 /// The error envelope of the control paths.
 #[must_use]
 pub fn refused(refusal: &Refusal) -> json::ErrorEnvelope {
-    let holder = refusal.holder.clone().filter(|_| refusal.code == Code::AlreadyClaimed);
-    let (current_holder, generation) = holder.unzip();
+    let (current_holder, generation) = if refusal.code == Code::AlreadyClaimed {
+        refusal.holder.clone().unzip()
+    } else {
+        (None, None)
+    };
     json::ErrorEnvelope {
         error: json::Error {
             code: refusal.code.name().to_owned(),

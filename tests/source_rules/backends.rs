@@ -27,5 +27,5 @@ fn the_cluster_names_redb_only_where_it_opens_a_store() {
     let cluster = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster");
     let mut found = Vec::new();
     find_redb(&cluster, &mut found);
-    assert_eq!(found, [cluster.join("disk/store_file.rs")]);
+    assert_eq!(found, [cluster.join("base/disk/store_file.rs")]);
 }

@@ -329,7 +329,7 @@ impl Tier {
             Finding::Current(marker) if marker.number > newer_than && markers.claim() == Claim::NoClaim => {
                 if markers.confirmed == Some(marker) {
                     self.owner.accept(confirmed);
-                } else if let Some(stored) = stored.filter(|_| !is_accepted) {
+                } else if !is_accepted && let Some(stored) = stored {
                     self.confirm(context, stored).await?;
                 }
                 return Ok(());
