@@ -22,6 +22,7 @@
 //! | `progress`, `assess` | the facts by which `health` judges this node: its delays, and the state of its parts |
 //! | `handover` | moving leadership to fitter nodes |
 //! | `upgrade` | raising the cluster version |
+//! | `openraft_suite` | openraft's own tests, on the journal and the meta group's state |
 //!
 //! Invariants:
 //! - The data path works without the meta group's leader. Everything it needs is in the state that every node keeps.
