@@ -87,16 +87,21 @@ pub struct UsageQuery {
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Usage {
+    // A caller that is no administrator gets the client API's response, which lacks the fields with a default.
     pub prefix: String,
     pub bytes: u64,
     /// The part of bytes that is in the cold tier.
+    #[serde(default)]
     pub tiered_bytes: u64,
     pub streams: u64,
     /// The largest prefixes a level below.
     pub prefixes: Vec<PrefixUsage>,
     /// Not all prefixes were ranked.
+    #[serde(default)]
     pub truncated: bool,
+    #[serde(default)]
     pub largest: Vec<StreamUsage>,
+    #[serde(default)]
     pub busiest: Vec<StreamUsage>,
     /// The quota of exactly this path, its own or as a child, with its running totals.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -124,6 +129,7 @@ pub struct StreamUsage {
 
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
 pub struct Quota {
     pub max_bytes: Option<u64>,
     pub max_streams: Option<u64>,
