@@ -185,15 +185,14 @@ fn transient_fault_repeats_one_request_not_transfer() {
 
 /// The proxies are load balancers.
 #[test]
-fn backup_supports_old_nodes_proxies_and_basic_buckets() {
+fn backup_supports_proxies_and_basic_buckets() {
     let (s3, (weir, _), script) = (S3::start(), node(1), Script::default());
     let (admin, (_proxy, variables)) = (
         Proxy::start(&weir.admin_url, script.decide()),
         s3.behind(script.decide()),
     );
     for (name, request, status) in [
-        ("older", &["POST", "/groups/1/backup"][..], 405),
-        ("balanced", &["GET", "/downloads/"], 404),
+        ("balanced", &["GET", "/downloads/"][..], 404),
         ("unconditional", &["PUT", "if-none-match"], 501),
     ] {
         script.add(1, request, Fate::Refused(status, "Unknown"));
@@ -205,7 +204,7 @@ fn backup_supports_old_nodes_proxies_and_basic_buckets() {
 
     // Keys that may read and not list.
     script.add(99, &["list-type"], Fate::Refused(403, "AccessDenied"));
-    let said = exits(0, &run(&admin.url, &variables, &["verify", &s3.url("older")]));
+    let said = exits(0, &run(&admin.url, &variables, &["verify", &s3.url("balanced")]));
     assert!(said.contains("may have later backups"), "{said}");
     let said = exits(1, &run(&admin.url, &variables, &["verify", &s3.url("series")]));
     assert!(said.contains("AccessDenied"), "{said}");

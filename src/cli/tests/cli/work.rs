@@ -55,7 +55,7 @@ fn unfinished_download_shows_in_status_and_metrics() {
 fn api_with_one_move(left: u64) -> Router {
     let replica = |id: u64| json!({"id": id, "node": id, "answers": true});
     let group = |replicas: Vec<Value>, change: Option<&str>| {
-        let group = json!({"id": 1, "term": 1, "applied": 1, "replicas": replicas, "change": change});
+        let group = json!({"id": 1, "term": 1, "applied": 1, "slots": 4096, "replicas": replicas, "change": change});
         json!({"groups": [group]}).to_string()
     };
     let change = "replica 1 is being replaced by replica 9 on node 9";
