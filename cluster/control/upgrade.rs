@@ -47,7 +47,7 @@ pub(crate) struct Upgrader {
 impl Upgrader {
     /// Returns once the cluster has a version that this program serves. Older data switches as soon as the meta group has a
     /// majority. No other node is asked: one that is down must not hold up the start, and one whose program lacks the version is
-    /// refused anyway. Every node proposes the switch, as the leader may run the last release, which waits for all nodes.
+    /// refused anyway. Only the leader proposes the switch, so a cluster that the last release leads keeps to its own setting.
     pub(crate) async fn until_served(&self) {
         let mut states = self.machine.states();
         let from = states.borrow().cluster_version();
@@ -58,13 +58,17 @@ impl Upgrader {
         tracing::warn!(
             from,
             to,
-            "the data has an older cluster version: this node serves once a majority of the nodes has switched it"
+            "the data has an older cluster version, so this node does not serve yet. It switches as soon as a majority runs \
+             this release. If older nodes lead, or upgrade_after is \"0s\", run `weir cluster upgrade`"
         );
         let propose = async {
-            while !self.after.is_zero() && self.commands.run(Command::Upgrade { to }).await.is_err() {
+            loop {
+                if !self.after.is_zero() && self.commands.replica().observer.is_leader() {
+                    // The next round tries again.
+                    let _ = self.commands.run_here(Command::Upgrade { to }).await;
+                }
                 tokio::time::sleep(LEADER_PAUSE).await;
             }
-            std::future::pending().await
         };
         tokio::select! {
             biased;
