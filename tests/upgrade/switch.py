@@ -146,8 +146,8 @@ def full_disk(free_bytes: int, trial: Trial) -> None:
         # A node that lacks the last writes has no room to catch up. It stays unready, and forwards the reads.
         for node in trial.nodes:
             node.wait_until_serving()
+            wait_until(partial(has_switched, node), f"{node.log.name} to switch")
         trial.comparer.ask("stored", trial.nodes, only=is_read)
-        require_switched(trial.nodes[0])
         require_status(trial.nodes[0].client, Request("POST", f"{ROOT}text", TEXT, b"refused"), 507)
         for filler in fillers:
             filler.unlink()
@@ -156,6 +156,11 @@ def full_disk(free_bytes: int, trial: Trial) -> None:
             wait_until(partial(takes_writes, node), f"{node.log.name} to take writes")
         trial.read_and_write(trial.nodes)
         trial.require_whole()
+
+
+def has_switched(node: Node) -> bool:
+    """Whether the node knows of the meta group's switch, and so no longer refuses clients."""
+    return bool(status(node)["cluster_version"] >= SERVED_VERSION)
 
 
 def takes_writes(node: Node) -> bool:

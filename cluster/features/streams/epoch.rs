@@ -47,7 +47,7 @@ impl EpochStreams {
 
     /// Reads check this at their end too, as a recovery may have changed the epoch meanwhile.
     fn require_serving(&self) -> Result<(), Fault> {
-        self.streams.router.context().standing.require_serving()
+        self.streams.router.context().require_serving()
     }
 
     fn add_epoch(&self, incarnation: &mut Incarnation) {

@@ -111,7 +111,7 @@ impl Service {
     /// Publishes a new signing key, which is used once all receivers have had time to fetch it. If one is already
     /// pending, returns that one.
     pub(crate) async fn rotate_key(&self) -> Result<NextKey, SubscriptionFailure> {
-        self.router().context().standing.require_serving()?;
+        self.router().context().require_serving()?;
         self.read_secrets().await?;
         self.command("", Action::RotateKey(Seed::new(random_key()?))).await?;
         let secrets = self.read_secrets().await?;

@@ -155,7 +155,7 @@ impl Service {
 
     /// Refuses an invalid id, and any request while the node serves no clients.
     pub(super) fn check(&self, id: &str) -> Result<(), SubscriptionFailure> {
-        self.router().context().standing.require_serving()?;
+        self.router().context().require_serving()?;
         if id.is_empty() || id.len() > MAX_ID_BYTES || id.chars().any(char::is_control) {
             Err(Refusal::new(
                 Code::InvalidRequest,

@@ -12,6 +12,8 @@ use weir_consensus::raft::Rounds;
 use weir_consensus::version::Compatibility;
 use weir_journal::Journal;
 use weir_protocol::Fault;
+use weir_protocol::feature::OLDEST_SERVED_VERSION;
+use weir_protocol::reason::FaultReason;
 use weir_storage::features::tier::{Blocks, Missing};
 
 use super::renewals::RenewalsByGroup;
@@ -65,6 +67,16 @@ pub(crate) struct NodeContext {
 }
 
 impl NodeContext {
+    /// Fails unless the node serves clients. Before the switch of older data, it would forward their requests to nodes of the last
+    /// release, which apply them by older rules.
+    pub(crate) fn require_serving(&self) -> Result<(), Fault> {
+        self.standing.require_serving()?;
+        if self.versions.running() < OLDEST_SERVED_VERSION {
+            return Err(FaultReason::Switching.fault());
+        }
+        Ok(())
+    }
+
     /// See [`Recent::gather`].
     pub(crate) async fn gather(&self, nodes: Vec<u64>, query: &recent::Query) -> BTreeMap<u64, Vec<recent::Entry>> {
         self.recent.gather(&self.peers, self.node, nodes, query).await
