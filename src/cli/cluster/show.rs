@@ -149,7 +149,7 @@ fn pending(status: &Status, wanted: usize) -> Option<String> {
     }
     let without = status.groups_without_leader.len();
     let text = match (status.moves, without, unsettled(status)) {
-        (0, 0, None) => "not settled yet: replica moves or changes of the meta group's voters are pending".to_owned(),
+        (0, 0, None) => "not settled yet: a node is stopping, or replicas or voters are still to be moved".to_owned(),
         (0, 0, Some(reason)) => format!("not settled yet: {reason}"),
         (moves, _, _) => format!(
             "not settled yet: {} in progress, {} without a leader",
