@@ -46,7 +46,8 @@ async fn leader_with_hung_disk_is_replaced_and_says_so() {
         .streams()
         .append(Client::node(), &name("a"), append_text("lost"), WriteOptions::default())
         .await;
-    assert!(format!("{refused:?}").contains("disk has stalled"), "{refused:?}");
+    let reason = refused.unwrap_err().to_string();
+    assert!(reason.contains("disk has stalled"), "{reason}");
 
     drop(hang);
     until_status(&nodes[0], "probation").await;

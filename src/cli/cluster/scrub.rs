@@ -114,7 +114,10 @@ mod tests {
 
     #[test]
     fn summary_has_total() {
-        let node = json!({"node": 1, "state": "running", "stores": 4, "stores_done": 1, "bytes": 2048, "repaired": 0, "problems": []});
+        let node = json!({
+            "node": 1, "state": "running", "stores": 4, "stores_done": 1, "bytes": 2048, "objects": 0,
+            "object_bytes": 0, "repaired": 0, "problems": [],
+        });
         let scrub = Scrub::deserialize(json!({"nodes": [node]})).unwrap();
         assert!(summary(&scrub).contains(&size(2048)));
     }

@@ -36,7 +36,8 @@ async fn server_refuses_other_clusters_and_versions() {
     let (_stop, stopped) = watch::channel(false);
     let ours = Arc::new(RwLock::new("ours".to_owned()));
     let upgraded = Arc::new(Compatibility::default());
-    upgraded.note_running(2);
+    let running = Versions::KNOWN.newest;
+    upgraded.note_running(running);
     tokio::spawn(serve(listener.into(), ours, upgraded, Arc::new(Open), stopped));
     let ask = async |cluster: &str, versions, method: Method| {
         let introduction = Introduction {
@@ -77,9 +78,9 @@ async fn server_refuses_other_clusters_and_versions() {
     let knowing = |oldest, newest| Versions { oldest, newest };
     for (cluster, versions, reason) in [
         ("theirs", Versions::KNOWN, "belongs to cluster ours"),
-        ("ours", knowing(1, 1), "too old"),
-        ("", knowing(1, 1), "too old"),
-        ("ours", knowing(3, 4), "too new"),
+        ("ours", knowing(1, running - 1), "too old"),
+        ("", knowing(1, running - 1), "too old"),
+        ("ours", knowing(running + 1, running + 2), "too new"),
     ] {
         let refused = ask(cluster, versions, Method::Hello).await;
         assert!(

@@ -15,10 +15,11 @@ use weir_proto::peer::peer_client::PeerClient;
 use weir_proto::peer::{Frame, Frames};
 
 use crate::limits::MAX_RESPONSE_BYTES;
-use crate::peer::link::{CLUSTER_HEADER, RUNNING_HEADER, TRAFFIC_CLASS_HEADER};
+use crate::peer::link::{CLUSTER_HEADER, RUNNING_HEADER, TRAFFIC_CLASS_HEADER, VERSIONS_HEADER};
 use crate::peer::memory_permit::{Budgets, MemoryPermit};
 use crate::peer::method::{Method, Status, TrafficClass};
 use crate::peer::server::{Dispatch, Incoming, Reply, serve};
+use crate::version::Versions;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -76,7 +77,8 @@ async fn unread_responses_are_bounded() {
     for (header, value) in [
         (CLUSTER_HEADER, "ours".to_owned()),
         (TRAFFIC_CLASS_HEADER, TrafficClass::Read.name().to_owned()),
-        (RUNNING_HEADER, "1".to_owned()),
+        (RUNNING_HEADER, Versions::KNOWN.newest.to_string()),
+        (VERSIONS_HEADER, Versions::KNOWN.to_string()),
     ] {
         request.metadata_mut().insert(header, value.parse().unwrap());
     }
