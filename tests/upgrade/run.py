@@ -112,8 +112,18 @@ def finish(nodes: Sequence[Node], load: Load, when: str) -> None:
 
 def refuse_early_upgrade(nodes: Sequence[Node], new: Path) -> None:
     """While the programs support different cluster versions, an upgrade must fail at whichever node it arrives."""
-    status = json.loads(nodes[0].require("cluster", "status", "--json"))
-    if len({node["cluster_versions"]["newest"] for node in status["nodes"]}) == 1:
+    newest: dict[int, int] = {}
+
+    def all_have_reported() -> bool:
+        # A status leaves out the versions of a node that responds late.
+        reports = json.loads(nodes[0].require("cluster", "status", "--json"))["nodes"]
+        newest.update(
+            {node["id"]: node["cluster_versions"]["newest"] for node in reports if "cluster_versions" in node}
+        )
+        return len(newest) == len(nodes)
+
+    wait_until(all_have_reported, "a report of its versions from every node")
+    if len(set(newest.values())) == 1:
         return
     for node in nodes:
         done = run(new, ["cluster", "upgrade", "--admin-url", node.admin_url])
