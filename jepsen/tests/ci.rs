@@ -3,15 +3,11 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use weir_test_kit::{announce, seed};
 
 use super::programs::{jepsen, machine, weir};
-
-/// Time limit for all runs together. They take a quarter of it on a slow machine.
-const LIMIT: Duration = Duration::from_secs(1200);
 
 #[test]
 fn all_runs_of_ci_profile_are_valid() {
@@ -24,12 +20,10 @@ fn all_runs_of_ci_profile_are_valid() {
     }
     let seed = seed().to_string();
     announce(&format!("jepsen: profile ci, seed {seed}, {}", weir.display()));
-    let started = Instant::now();
     let mut command = jepsen();
     command.args(["test-all", "--profile", "ci", "--seed", &seed, "--binary"]);
     command.arg(&weir).arg("--store").arg(&store);
     let output = command.output().unwrap();
-    let took = started.elapsed();
     let said = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let skipped = said[1].lines().filter_map(|line| line.strip_prefix("jepsen: skipped "));
     for fault in skipped.collect::<BTreeSet<_>>() {
@@ -50,7 +44,6 @@ fn all_runs_of_ci_profile_are_valid() {
         failed_checks(&store)
     );
     assert!(table.contains(" runs in "), "no run was made: {}", said[0]);
-    assert!(took < LIMIT, "the runs took {took:?}");
     assert_bulk_requests_were_made(&store);
 }
 

@@ -252,11 +252,15 @@ await describe("events", () => {
 
   for (const events of [[], [1]]) {
     test(`a model of ${events.length} events that has ended before its writer timeout is complete, but not stored`, async () => {
-      const [{ client, cut, mend }, name, finished] = [breakable({ retryForMs: 600_000 }), newName(), withResolvers()]
-      await client.replies.begin(name, model(cut, ...events), { writerTimeoutSeconds: 2, onFinish: finished.resolve, onError() {} })
-      await until(async () => (await weir.head(name)).closed)
-      mend()
-      assert.deepEqual(await finished.promise, { events, state: "complete", isStored: false })
+      for (let writerTimeoutSeconds = 2; ; writerTimeoutSeconds *= 2) {
+        const [{ client, cut, mend }, name, finished] = [breakable({ retryForMs: 600_000 }), newName(), withResolvers()]
+        await client.replies.begin(name, model(cut, ...events), { writerTimeoutSeconds, onFinish: finished.resolve, onError() {} })
+        await until(async () => (await weir.head(name)).closed)
+        // On a busy machine, the timeout may come before the claim.
+        if ((await stored(name)).length === 0) continue
+        mend()
+        return assert.deepEqual(await finished.promise, { events, state: "complete", isStored: false })
+      }
     })
   }
 

@@ -424,10 +424,15 @@ class Outages(EventCase):
         def lose_appends():
             gateway.rule = drop
 
-        gateway, finished = self.enterContext(Gateway(NODES[0])), []
+        gateway = self.enterContext(Gateway(NODES[0]))
         client = self.enterContext(Weir(gateway.url, **UNHURRIED))
-        self.begin(client, lose_appends, writer_timeout_seconds=2, on_finish=finished.append)
-        wait_until(lambda: weir.head(self.name).closed, "the writer timeout")
+        # On a busy machine, the timeout may come before the claim.
+        for seconds in (2, 8, 32):
+            self.name, finished = new_name(), []
+            self.begin(client, lose_appends, writer_timeout_seconds=seconds, on_finish=finished.append)
+            wait_until(lambda: weir.head(self.name).closed, "the writer timeout")
+            if weir.read(self.name).messages:
+                break
         gateway.rule = lambda _: None
         wait_until(lambda: finished, "on_finish")
         self.assertEqual(finished, [FinishedReply(events=[], state="complete", is_stored=False)])

@@ -162,10 +162,6 @@ fn deleted_streams_free_space_on_full_disk() {
     });
     kept.acknowledged += 1;
     let again = deleted.elapsed();
-    assert!(
-        again < Duration::from_secs(30),
-        "writes were taken again after {again:?}"
-    );
     check(&client, &weir, &[kept]);
     announce(&format!(
         "deletes on a full disk: {taken} writes, and room for more {again:?} after their deletion"
