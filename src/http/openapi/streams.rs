@@ -206,7 +206,21 @@ fn read_stream() -> Operation {
                 "Stream-Cursor",
             ]),
         )
-        .response("304", Response::new("Not modified"))
+        .response(
+            "304",
+            Response::new("Not modified").headers(&[
+                "Stream-Next-Offset",
+                "Stream-Closed",
+                "Stream-Incarnation",
+                "Stream-Up-To-Date",
+                "Stream-Cursor",
+                "Stream-Earliest-Offset",
+                "Stream-Snapshot-Offset",
+                "Weir-Abandoned",
+                "Stream-Start-Offset",
+                "ETag",
+            ]),
+        )
         .response("404", Response::shared("NotFound"))
         .response(
             "410",
@@ -248,7 +262,7 @@ fn delete_stream() -> Operation {
     Operation::new("deleteStream", "Delete a stream")
         .description("Forks keep what they inherited. Needs the permission `delete`.")
         .parameters(&["Stream-Expected-Offset"])
-        .response("204", Response::new("Deleted"))
+        .response("204", Response::new("Deleted").headers(&["Stream-Incarnation"]))
         .response("404", Response::shared("NotFound"))
         .response("default", Response::shared("Problem"))
 }
