@@ -20,7 +20,7 @@ use super::history::Guards;
 use super::observer::Observer;
 use super::write_error::WriteError;
 use super::writer::Writer;
-use crate::peer::{Method, Status, TrafficClass};
+use crate::peer::{CallError, Method, Status, TrafficClass};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -97,9 +97,25 @@ async fn other_hashes(comparer: &Weak<Comparer>, index: u64) -> BTreeMap<u64, By
         if is_complete {
             break;
         }
-        sleep((began.elapsed() / 2).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+        pause(began).await;
     }
     hashes
+}
+
+async fn pause(began: Instant) {
+    sleep((began.elapsed() / 2).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+}
+
+/// Whether a leader has put off a comparison, because its node is hashing another state.
+fn is_hashing(error: &CallError) -> bool {
+    let CallError::Refused {
+        status: Status::Unavailable,
+        body,
+    } = error
+    else {
+        return false;
+    };
+    pb::CompareReply::decode(body.clone()).is_ok_and(|reply| reply.progress() == Progress::Hashing)
 }
 
 /// Compares a replica's state with those of the others.
@@ -138,14 +154,17 @@ impl Comparer {
     /// If the group has no leader, or this replica did not take part.
     pub async fn compare(&self, max_age: Duration) -> Result<(), WriteError> {
         let failed = |reason: &str| WriteError::Refused(reason.to_owned());
-        let (leader, node) = self
-            .observer
-            .leader()
-            .leader
-            .ok_or_else(|| failed("the group has no leader"))?;
-        let max_age_ms = u64::try_from(max_age.as_millis()).unwrap_or(u64::MAX);
-        let reply = self.call(leader, node, Request::MaxAgeMs(max_age_ms)).await;
-        let index = reply.ok_or_else(|| failed("the group's leader did not respond"))?.index;
+        let began = Instant::now();
+        let index = loop {
+            let leader = self.observer.leader().leader.filter(|_| !self.handle.gate.is_closed());
+            let (leader, node) = leader.ok_or_else(|| failed("the group has no leader"))?;
+            let max_age_ms = u64::try_from(max_age.saturating_add(began.elapsed()).as_millis()).unwrap_or(u64::MAX);
+            match self.call(leader, node, Request::MaxAgeMs(max_age_ms)).await {
+                Ok(reply) => break reply.index,
+                Err(error) if is_hashing(&error) => pause(began).await,
+                Err(_) => return Err(failed("the group's leader did not respond")),
+            }
+        };
         let applied = tokio::time::timeout(LAG_TIMEOUT, self.observer.until_applied(index)).await;
         applied.map_err(|_| failed("the replica is behind its leader"))??;
         let mut ended = self.comparisons.ended.subscribe();
@@ -159,7 +178,12 @@ impl Comparer {
         Ok(())
     }
 
-    fn call(&self, to: u64, node: u64, request: Request) -> impl Future<Output = Option<pb::CompareReply>> + use<> {
+    fn call(
+        &self,
+        to: u64,
+        node: u64,
+        request: Request,
+    ) -> impl Future<Output = Result<pb::CompareReply, CallError>> + use<> {
         let address = self.handle.address(to, node);
         let request = pb::CompareRequest { request: Some(request) };
         let body = request.encode_to_vec().into();
@@ -167,18 +191,22 @@ impl Comparer {
             .handle
             .peers
             .start(address, TrafficClass::Control, Method::Compare, body, CALL_TIMEOUT);
-        async move { pb::CompareReply::decode(response.await.ok()?).ok() }
+        async move { pb::CompareReply::decode(response.await?).map_err(|_| CallError::Broken) }
     }
 
     pub(super) async fn respond_to_compare(&self, body: Bytes) -> Result<(Status, Bytes), Malformed> {
         let reply = match pb::CompareRequest::decode(body)?.request.ok_or(Malformed)? {
             Request::Index(index) => self.hash_at(index),
             Request::MaxAgeMs(max_age_ms) => match self.begin_comparison(Duration::from_millis(max_age_ms)).await {
-                Some(index) => pb::CompareReply {
+                Ok(index) => pb::CompareReply {
                     index,
                     ..pb::CompareReply::default()
                 },
-                None => return Ok((Status::Unavailable, Bytes::new())),
+                Err(progress) => {
+                    let mut reply = pb::CompareReply::default();
+                    reply.set_progress(progress);
+                    return Ok((Status::Unavailable, reply.encode_to_vec().into()));
+                }
             },
         };
         Ok((Status::Done, reply.encode_to_vec().into()))
@@ -200,8 +228,8 @@ impl Comparer {
         }
     }
 
-    /// Returns the index of a comparison that is at most `max_age` old.
-    async fn begin_comparison(&self, max_age: Duration) -> Option<u64> {
+    /// Returns the index of a comparison that is at most `max_age` old. Fails with [`Progress::Hashing`] if one can begin later.
+    async fn begin_comparison(&self, max_age: Duration) -> Result<u64, Progress> {
         let oldest = Instant::now().checked_sub(max_age);
         let _beginning = self.beginning.lock().await;
         let recent = || {
@@ -210,15 +238,25 @@ impl Comparer {
             Some(last.index)
         };
         if recent().is_none() {
+            // The group's writes wait while its leader flushes the store for a view. Beside a hash, which reads a whole store,
+            // that can take seconds.
+            let _permit = self
+                .handle
+                .guards
+                .hashing
+                .try_acquire()
+                .map_err(|_| Progress::Hashing)?;
             let written = async {
                 self.writer
                     .propose_encoded(None, encode::comparison(), None)
                     .await?
                     .await
             };
-            tokio::time::timeout(CALL_TIMEOUT, written).await.ok()?.ok()?;
+            let Ok(Ok(_)) = tokio::time::timeout(CALL_TIMEOUT, written).await else {
+                return Err(Progress::Absent);
+            };
         }
-        recent()
+        recent().ok_or(Progress::Absent)
     }
 }
 

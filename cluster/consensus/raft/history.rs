@@ -18,7 +18,7 @@ use weir_proto::raft as pb;
 pub struct Guards {
     /// Notified when a replica has diverged.
     pub diverged: Notify,
-    /// Held while a state is hashed.
+    /// Held while a state is hashed, or a leader takes the view for that.
     pub hashing: Semaphore,
     /// Notified when [`Self::has_proposed`] becomes true.
     pub first_proposal: Notify,
