@@ -17,7 +17,8 @@ impl Repairs {
     /// that failed. A replica that has a problem already is left out.
     pub(crate) async fn compare(&self, group: Option<&Group>, max_age: Duration) -> bool {
         let context = self.manager.context();
-        let began = Instant::now();
+        // An attempt may wait for minutes while the leader hashes other states.
+        let mut failed_since = None;
         let mut max_age = max_age;
         loop {
             let replica = match group {
@@ -34,7 +35,7 @@ impl Repairs {
             let Err(error) = replica.comparer.compare(max_age).await else {
                 return true;
             };
-            if began.elapsed() >= RETRY_TIMEOUT {
+            if failed_since.get_or_insert_with(Instant::now).elapsed() >= RETRY_TIMEOUT {
                 tracing::warn!(group = replica.group(), %error, "comparing a replica with the others failed");
                 return false;
             }
