@@ -58,8 +58,8 @@ impl Upgrader {
         tracing::warn!(
             from,
             to,
-            "the data has an older cluster version, so this node does not serve yet. It switches as soon as a majority runs \
-             this release. If older nodes lead, or upgrade_after is \"0s\", run `weir cluster upgrade`"
+            "the data has an older cluster version, so this node does not serve yet. It switches as soon as a node of this \
+             release leads the meta group. If older nodes still run, or upgrade_after is \"0s\", run `weir cluster upgrade`"
         );
         let propose = async {
             loop {
