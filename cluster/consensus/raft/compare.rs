@@ -156,7 +156,10 @@ impl Comparer {
         let failed = |reason: &str| WriteError::Refused(reason.to_owned());
         let began = Instant::now();
         let index = loop {
-            let leader = self.observer.leader().leader.filter(|_| !self.handle.gate.is_closed());
+            if self.handle.gate.is_closed() {
+                return Err(failed("the replica is closed"));
+            }
+            let leader = self.observer.leader().leader;
             let (leader, node) = leader.ok_or_else(|| failed("the group has no leader"))?;
             let max_age_ms = u64::try_from(max_age.saturating_add(began.elapsed()).as_millis()).unwrap_or(u64::MAX);
             match self.call(leader, node, Request::MaxAgeMs(max_age_ms)).await {
