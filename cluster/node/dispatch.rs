@@ -12,14 +12,14 @@ use weir_consensus::peer::{
 };
 use weir_consensus::raft::{Appends, ExpectedMembership, Replica, WriteError};
 use weir_consensus::version::Compatibility;
-use weir_meta::{Command, GroupId, MetaError, MetaState, NodeId, NodeState, Registered};
+use weir_meta::{Command, GroupId, MetaError, MetaState, NewNode, NodeId, NodeState, Registered};
 use weir_proto::control as pb;
 use weir_proto::peer::Frame;
 use weir_protocol::Timestamp;
 
 use crate::base::health::HealthState;
 use crate::base::history::Standing;
-use crate::base::limits::READ_TIMEOUT;
+use crate::base::limits::{READ_TIMEOUT, SURVEY_TIMEOUT};
 use crate::base::time::ClusterTime;
 use crate::control::{CommandError, Commands, MetaGroupState, OwnSettings, Process};
 use crate::features::streams::ClusterStreams;
@@ -478,6 +478,14 @@ impl Dispatcher {
         let Ok(Command::RegisterNode(new)) = Command::decode(&body) else {
             return (Status::Malformed, EMPTY_BODY);
         };
+        if let Some(holder) = running_holder(&parts.manager, &parts.state(), &new).await {
+            let taken = MetaError::AddressTaken(holder);
+            let reply = pb::JoinReply {
+                refused: format!("{taken}, and is running: give each node its own peer_advertise"),
+                ..pb::JoinReply::default()
+            };
+            return (Status::Done, reply.encode_to_vec().into());
+        }
         // The holder of the address would be marked as lost. Without a majority, the command would take effect only when that
         // returns, which may be this very holder with its own disk.
         let has_holder = parts.state().node_at(&new.addresses.peer).is_some();
@@ -497,6 +505,17 @@ impl Dispatcher {
         };
         (Status::Done, reply.encode_to_vec().into())
     }
+}
+
+/// The member that has a new node's peer address, if it still responds there. The new node then does not replace a lost disk.
+async fn running_holder(manager: &ReplicaManager, state: &MetaState, new: &NewNode) -> Option<NodeId> {
+    let holder = state.node_at(&new.addresses.peer)?;
+    let uuid = state.node(holder).filter(|info| info.uuid != new.uuid)?.uuid;
+    let address = new.addresses.peer.to_string();
+    let peers = &manager.context().peers;
+    let response = peers.call_at(&address, Method::Hello, EMPTY_BODY, SURVEY_TIMEOUT).await;
+    let hello = pb::HelloReply::decode(response.ok()?).ok()?;
+    (hello.node == holder.0 && hello.uuid == uuid.to_string()).then_some(holder)
 }
 
 async fn change_members(replica: &Replica, body: Bytes) -> Response {

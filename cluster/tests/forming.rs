@@ -106,6 +106,23 @@ async fn node_with_empty_disk_joins_as_new_node() {
     replicas_are_equal(&nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn new_node_cannot_take_address_of_running_node() {
+    let (places, nodes) = three().await;
+    // The node that is asked may be the one that has the address.
+    for asked in &places[..2] {
+        let mut newcomer = Place::new().await;
+        let opened = newcomer.open(|options| {
+            options.peer_address = places[0].address.clone();
+            options.join = vec![asked.address.clone()];
+        });
+        let refusal = format!("{:?}", opened.await.err());
+        assert!(refusal.contains("already has this peer address"), "{refusal}");
+    }
+    let states = Vec::from_iter(nodes[1].admin().overview.nodes().into_iter().map(|node| node.state));
+    assert_eq!(states, ["active"; 3]);
+}
+
 /// As in a StatefulSet of five, whose pods all list the first three.
 #[tokio::test(flavor = "multi_thread")]
 async fn listed_nodes_with_empty_disks_join_discovered_survivors() {
