@@ -12,7 +12,7 @@ pub struct Nodes {
     pub health: Health,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Node {
     pub id: u64,

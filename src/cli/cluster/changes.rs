@@ -285,7 +285,19 @@ fn removal_blockers(node: &Node) -> Option<String> {
 
 pub(super) async fn activate(client: &ApiClient, args: &NodeArgs, json: bool) -> Result<(), ClientError> {
     let (response, _) = api::post(client, routes::ActivateNode(args.node), &NoArguments {}).await?;
+    let (_, status) = api::get(client, routes::GetCluster).await?;
+    refuse_if_lost(&status, args.node)?;
     report(json, &response, &format!("node {} is active", args.node))
+}
+
+/// A lost node stops draining, but only its own start makes it active.
+fn refuse_if_lost(status: &Status, id: u64) -> Result<(), ClientError> {
+    if status.nodes.iter().any(|node| node.id == id && node.state == "lost") {
+        return Err(ClientError::Unhealthy(format!(
+            "node {id} is still lost, because another node has taken its peer address: start it with its own data directory"
+        )));
+    }
+    Ok(())
 }
 
 pub(super) async fn remove(client: &ApiClient, args: &NodeArgs, json: bool) -> Result<(), ClientError> {
@@ -295,4 +307,25 @@ pub(super) async fn remove(client: &ApiClient, args: &NodeArgs, json: bool) -> R
         args.node
     );
     report(json, &response, &text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_node_is_not_called_active() {
+        let node = |id, state: &str| Node {
+            id,
+            state: state.to_owned(),
+            ..Node::default()
+        };
+        let status = Status {
+            nodes: vec![node(1, "lost"), node(2, "active")],
+            ..Status::default()
+        };
+        let refusal = refuse_if_lost(&status, 1).unwrap_err().to_string();
+        assert!(refusal.starts_with("node 1 is still lost"), "{refusal}");
+        assert!(refuse_if_lost(&status, 2).is_ok());
+    }
 }
