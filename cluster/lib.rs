@@ -52,7 +52,8 @@ pub mod points {
 pub use base::time::SystemClock;
 pub use base::work::RateMeter;
 pub use control::{
-    BootstrapError, CommandError, DiskError, IdentityError, OwnSettings, SharedSettings, SplitOptions, UpgradeError,
+    BootstrapError, CommandError, DiskError, IdentityError, NodeSettings, OwnSettings, PeerProof, SharedSettings,
+    SplitOptions, UpgradeError,
 };
 pub use features::subscription::{DeliveryOptions, NextKey};
 pub use features::tier::TierOptions;

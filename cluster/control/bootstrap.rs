@@ -9,6 +9,7 @@
 //! [discover](NodeDescription::discover).
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use prost::Message as _;
 use thiserror::Error;
 use tokio::net::lookup_host;
 use tokio::time::Instant;
+use weir_consensus::limits::RECONNECT_PAUSE;
 use weir_consensus::peer::{CallError, Method, Peers, Status};
 use weir_meta::{Bootstrap, ClusterId, Command, NewNode, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control as pb;
@@ -34,6 +36,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a running cluster may take to call at the address of a silent member.
 pub(crate) const VISIT_TIME: Duration = PING_INTERVAL.saturating_mul(2);
+/// The same on one machine, where no name is looked up and no packet is lost.
+const LOCAL_CALL_TIME: Duration = RECONNECT_PAUSE.saturating_mul(3);
 /// How long its nodes may take to restart.
 const RESTART_TIME: Duration = Duration::from_secs(10);
 /// How much later than this node they may return from a power cut.
@@ -142,6 +146,30 @@ pub(crate) async fn bootstrap(description: &NodeDescription, peers: &Arc<Peers>)
                 "a cluster exists, but has not admitted this node yet; retrying. If the cluster has permanently lost \
                  its majority, run `weir cluster recover` on a node that has its data"
             ),
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Checks, before a node forms a cluster alone, that no running cluster has a member at its address. The node may be that member, and
+/// have lost its disk. Never returns if there is such a cluster.
+pub(crate) async fn check_alone(own_address: &str, standing: &Standing) {
+    let on_loopback = own_address
+        .parse::<SocketAddr>()
+        .is_ok_and(|address| address.ip().is_loopback());
+    tokio::time::sleep(if on_loopback { LOCAL_CALL_TIME } else { VISIT_TIME }).await;
+    let mut reminder = Reminder::new();
+    let mut nodes = BTreeSet::new();
+    while standing.was_called_by_a_member() {
+        let had_none = nodes.is_empty();
+        nodes.extend(standing.take_leads());
+        if reminder.is_due() || (had_none && !nodes.is_empty()) {
+            tracing::error!(
+                ?nodes,
+                "this node has an empty data directory, but a running cluster has a member at its address, so it forms \
+                 no cluster of its own. To replace that member, restart this node with --join and the address of one \
+                 of these nodes. For a separate cluster, choose another peer address"
+            );
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -301,18 +329,23 @@ async fn discover(names: &[String], peers: &Peers) -> Discovered {
 /// Asks a node who it is. The error has the address and the reason.
 async fn hello(address: &str, peers: &Peers) -> Result<pb::HelloReply, String> {
     let response = peers.call_at(address, Method::Hello, Bytes::new(), CALL_TIMEOUT).await;
-    let body = response.map_err(|error| format!("{address}: {}", reason(&error)))?;
-    pb::HelloReply::decode(body).map_err(|error| format!("{address}: {error}"))
+    match response {
+        Ok(body) => pb::HelloReply::decode(body).map_err(|error| format!("{address}: {error}")),
+        Err(error) => Err(reason(address, &error, peers).await),
+    }
 }
 
 /// Why a node did not respond as expected, for the log.
-fn reason(error: &CallError) -> String {
+async fn reason(address: &str, error: &CallError, peers: &Peers) -> String {
     match error {
         CallError::Refused {
             status: Status::Unavailable,
             ..
-        } => "it belongs to no cluster yet, or knows no leader".to_owned(),
-        error => error.to_string(),
+        } => format!("{address}: it belongs to no cluster yet, or knows no leader"),
+        _ if peers.fails_on_tls(address).await => {
+            format!("{address}: all nodes need the same auth_token_file, or certificates from the same CA ({error})")
+        }
+        error => format!("{address}: {error}"),
     }
 }
 
@@ -405,7 +438,7 @@ async fn try_join(
                 continue;
             }
             Err(error) => {
-                reasons.push(format!("{address}: {}", reason(&error)));
+                reasons.push(reason(address, &error, peers).await);
                 continue;
             }
         };

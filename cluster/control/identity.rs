@@ -89,18 +89,17 @@ impl Identity {
         }
     }
 
-    /// The command in [`Self::restored`] by which a cluster requires authentication from its beginning.
-    pub(crate) fn auth_command() -> Vec<u8> {
-        let command = Command::SetAuth {
+    /// The command by which a cluster requires authentication from its beginning.
+    pub(crate) fn auth_command() -> Command {
+        Command::SetAuth {
             from: Auth::Optional,
             to: Auth::Required,
-        };
-        command.encode()
+        }
     }
 
     /// Whether the node was restored from a backup with authentication, and has yet to start with it.
     pub(crate) fn needs_auth(&self) -> bool {
-        self.restored.contains(&Self::auth_command())
+        self.restored.contains(&Self::auth_command().encode())
     }
 
     /// Reads the identity from `dir`.

@@ -56,7 +56,7 @@ mod upgrade;
 
 pub(crate) use assess::assess;
 pub use bootstrap::BootstrapError;
-pub(crate) use bootstrap::{NodeDescription, VISIT_TIME, bootstrap, check_restored};
+pub(crate) use bootstrap::{NodeDescription, VISIT_TIME, bootstrap, check_alone, check_restored};
 pub use commands::CommandError;
 pub(crate) use commands::Commands;
 pub use discovery::DiskError;
@@ -73,7 +73,7 @@ pub(crate) use progress::Sampler;
 pub(crate) use reconcile::{Reconciler, ReplicaHealth, run as reconcile};
 pub(crate) use reminder::Reminder;
 pub(crate) use settings::{AuthRecorder, differences};
-pub use settings::{OwnSettings, SharedSettings};
+pub use settings::{NodeSettings, OwnSettings, PeerProof, SharedSettings};
 pub use splits::SplitOptions;
 pub(crate) use survey::{Survey, Surveyed, in_use, newest_tiers, run as survey};
 pub use upgrade::UpgradeError;

@@ -8,9 +8,11 @@ use weir_consensus::raft::rest;
 use weir_meta::{Command, MetaState};
 use weir_proto::control as pb;
 use weir_proto::meta::Auth;
+use weir_protocol::feature::Feature;
 
 use super::survey::{Survey, in_use};
 use super::{Commands, MetaGroupState};
+use crate::base::history::Standing;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
@@ -25,19 +27,59 @@ pub struct SharedSettings {
     pub secrets: BTreeMap<String, Vec<u8>>,
 }
 
-/// Reads a node's settings. Secrets change while it runs. It must not block.
+/// What the cluster's state says about connections between nodes that prove no membership.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PeerProof {
+    /// Nothing, as this node knows no other member.
+    Unknown,
+    /// Other members may have no proof: they lack authentication, or may go back to an older release.
+    Optional,
+    /// All members have a proof.
+    Required,
+}
+
+impl PeerProof {
+    pub(crate) fn of(state: &MetaState) -> Self {
+        if state.auth() == Auth::Required && state.has(Feature::PeerProofs) {
+            Self::Required
+        } else if in_use(state).count() > 1 {
+            Self::Optional
+        } else {
+            Self::Unknown
+        }
+    }
+}
+
+/// The settings of the program around a node. The methods must not block.
+pub trait NodeSettings: Send + Sync {
+    /// Their current values. Secrets change while the node runs.
+    fn shared(&self) -> SharedSettings;
+
+    /// Called with the node's stored state, before it calls other nodes, and with every later state.
+    fn set_peer_proof(&self, proof: PeerProof);
+}
+
+/// A node's settings, if it has any.
 #[derive(Clone, Default)]
-pub struct OwnSettings(pub Option<Arc<dyn Fn() -> SharedSettings + Send + Sync>>);
+pub struct OwnSettings(pub Option<Arc<dyn NodeSettings>>);
 
 impl OwnSettings {
     /// Without settings, the program around the node is taken to do its own authentication.
     pub(crate) fn has_auth(&self) -> bool {
-        self.0.as_ref().is_none_or(|read| read().has_auth)
+        self.0.as_ref().is_none_or(|settings| settings.shared().has_auth)
+    }
+
+    /// Applies what the cluster's state asks of this node.
+    pub(crate) fn follow(&self, state: &MetaState, standing: &Standing) {
+        standing.follow(state, self.has_auth());
+        if let Some(settings) = &self.0 {
+            settings.set_peer_proof(PeerProof::of(state));
+        }
     }
 
     /// The settings as other nodes of `cluster` get them.
     pub(crate) fn report(&self, cluster: &str) -> Option<pb::SharedSettings> {
-        let own = self.0.as_ref()?();
+        let own = self.0.as_ref()?.shared();
         let mut settings = Vec::new();
         for (key, value) in own.values {
             let is_secret = false;
@@ -88,7 +130,6 @@ pub(crate) fn differences(by_node: &BTreeMap<u64, pb::SharedSettings>) -> BTreeM
 fn next_auth(auth: Auth, nodes: &[Option<bool>]) -> Option<Auth> {
     match auth {
         Auth::Optional | Auth::Lapsed if nodes.iter().all(|has_auth| *has_auth == Some(true)) => Some(Auth::Required),
-        Auth::Required if nodes == [Some(false)] => Some(Auth::Lapsed),
         Auth::Ending if nodes.contains(&Some(false)) => Some(Auth::Optional),
         _ => None,
     }
@@ -141,6 +182,14 @@ impl AuthRecorder {
 mod tests {
     use super::*;
 
+    impl NodeSettings for SharedSettings {
+        fn shared(&self) -> SharedSettings {
+            self.clone()
+        }
+
+        fn set_peer_proof(&self, _: PeerProof) {}
+    }
+
     fn report(cluster: &str, auth: &str, token: &str) -> pb::SharedSettings {
         let settings = SharedSettings {
             has_auth: auth == "on",
@@ -151,9 +200,7 @@ mod tests {
             .into(),
             secrets: [("auth_token_file".to_owned(), token.into())].into(),
         };
-        OwnSettings(Some(Arc::new(move || settings.clone())))
-            .report(cluster)
-            .unwrap()
+        OwnSettings(Some(Arc::new(settings))).report(cluster).unwrap()
     }
 
     #[test]
@@ -178,7 +225,7 @@ mod tests {
             (Auth::Optional, &[on, None], None),
             (Auth::Optional, &[on, off], None),
             (Auth::Required, &[off, off], None),
-            (Auth::Required, &[off], Some(Auth::Lapsed)),
+            (Auth::Required, &[off], None),
             (Auth::Lapsed, &[off, on], None),
             (Auth::Lapsed, &[on], Some(Auth::Required)),
             (Auth::Ending, &[on, on], None),

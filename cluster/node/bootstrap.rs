@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use tokio::sync::watch as signal;
 use weir_meta::{Command, MetaState, NewNode, NodeId, Zone};
+use weir_proto::meta::Auth;
 
 use super::data_directory::DataDirectory;
+use super::meta_replica::Meta;
 use super::options::{NodeOptions, OpenError};
 use crate::base::limits::LEADER_PAUSE;
-use crate::control::{CommandError, Commands, Identity, Member, MetaGroupState, NodeDescription};
+use crate::control::{CommandError, Commands, Identity, Member, NodeDescription, in_use};
 use crate::replication::replicas::{GROUPS_DIR, StorageKind, replica_dir, store_file};
 
 /// Describes this node for bootstrapping or joining a cluster.
@@ -48,8 +50,8 @@ pub(super) fn describe_node(options: &NodeOptions, identity: &Identity) -> Resul
 pub(super) async fn bootstrap_cluster(
     member: &Member,
     own: &NewNode,
-    commands: &Arc<Commands>,
-    machine: &Arc<MetaGroupState>,
+    has_auth: bool,
+    Meta { commands, machine, .. }: &Meta,
 ) -> Result<(), OpenError> {
     let is_bootstrapped = machine.states().borrow().cluster().is_some();
     if member.bootstrap.is_empty() || is_bootstrapped {
@@ -62,23 +64,29 @@ pub(super) async fn bootstrap_cluster(
     {
         recorded.clone_from(own);
     }
-    run_with_retries(commands, &command).await.map_err(bootstrap_error)
+    run_with_retries(commands, &command).await.map_err(bootstrap_error)?;
+    if has_auth {
+        // At once, as the peer ports admit strangers to a cluster that lacks this record.
+        let command = Identity::auth_command();
+        run_with_retries(commands, &command).await.map_err(bootstrap_error)?;
+    }
+    Ok(())
 }
 
 fn bootstrap_error(cause: impl Display) -> OpenError {
     OpenError::Replica(format!("the cluster cannot be bootstrapped: {cause}"))
 }
 
-/// Refuses the first start of a restored cluster without its original's authentication. A sole node is exempt from the
-/// cluster's requirement, so a forgotten setting would expose all data.
-pub(super) fn check_restored_auth(data_dir: &DataDirectory, has_auth: bool) -> Result<(), OpenError> {
-    if has_auth || !data_dir.identity.needs_auth() {
+/// Refuses the start of a sole node that lacks its data's authentication. With other nodes, it may yet learn that the requirement has
+/// ended, and only refuses requests.
+pub(super) fn check_auth(state: &MetaState, has_auth: bool) -> Result<(), OpenError> {
+    if has_auth || state.auth() != Auth::Required || in_use(state).count() > 1 {
         return Ok(());
     }
     Err(OpenError::Replica(
-        "it was restored from a cluster with authentication, and this node has none. Give this node the original \
-         cluster's auth settings, or add --auth on --auth-token-file FILE with a new operator's token. After one such \
-         start, authentication can be turned off"
+        "its data has had authentication, and this node has none. Give this node its former auth settings, or add \
+         --auth-token-file FILE with a new operator's token. To turn authentication off, run `weir cluster auth \
+         optional` after that start"
             .to_owned(),
     ))
 }

@@ -13,7 +13,7 @@ use super::options::{NodeOptions, OpenError, RestoreHook};
 use super::peer_endpoint::NodeState;
 use crate::base::disk::{DiskSpace, META_DIR, MemoryDisk, read};
 use crate::base::history::Files;
-use crate::control::{Identity, Member, MetaGroupState, NodeDescription, bootstrap, check_restored};
+use crate::control::{Identity, Member, MetaGroupState, NodeDescription, bootstrap, check_alone, check_restored};
 use crate::replication::replicas::StorageKind;
 
 /// The data directory, and the identity in it.
@@ -139,6 +139,9 @@ impl DataDirectory {
             )
             .await?;
             return Ok(member);
+        }
+        if !member.bootstrap.is_empty() && member.peers.len() == 1 && !self.in_memory {
+            check_alone(description.node.addresses.peer.as_str(), &node.standing).await;
         }
         self.identity.member = Some(member.clone());
         self.save()?;

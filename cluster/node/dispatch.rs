@@ -120,6 +120,9 @@ impl Dispatch for SharedDispatcher {
     }
 
     fn accept(&self, node: u64, class: TrafficClass) -> Box<dyn Incoming> {
+        if node != 0 {
+            self.0.standing.note_member_call();
+        }
         Box::new(Stream {
             dispatcher: Arc::clone(&self.0),
             node,

@@ -14,7 +14,7 @@ use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
 
 use super::bootstrap::{
-    bootstrap_cluster, check_restored_auth, check_restored_stores, complete_restored, describe_node, wait_for_state,
+    bootstrap_cluster, check_auth, check_restored_stores, complete_restored, describe_node, wait_for_state,
 };
 use super::data_directory::{DataDirectory, check_may_switch};
 use super::disk_load::watch_disk_load;
@@ -220,7 +220,6 @@ impl Opening {
                 options.restore.clone(),
             )
             .await?;
-        check_restored_auth(&data_dir, node_state.settings.has_auth())?;
         check_restored_stores(&data_dir, &member)?;
         if !was_member {
             standing.load(member.node.0, data_dir.standing_files(&member));
@@ -267,7 +266,7 @@ impl Opening {
         let machine = open_machine(&self.stores, data_dir, member).await?;
         let standing = &self.node_state.standing;
         let stored = Arc::clone(&machine.states().borrow());
-        standing.follow(&stored, self.node_state.settings.has_auth());
+        self.node_state.settings.follow(&stored, standing);
         standing.enter(&stored);
         let listed = self.description.listed.iter().chain(&self.description.join);
         let discovery = Arc::new(Discovery {
@@ -482,17 +481,20 @@ impl Opening {
         let mut states = meta.machine.states();
         let state = tokio::select! {
             bootstrapped = async {
-                bootstrap_cluster(&self.member, &self.description.node, &meta.commands, &meta.machine).await?;
+                let settings = self.node_state.settings.0.as_ref();
+                let has_auth = settings.is_some_and(|settings| settings.shared().has_auth);
+                bootstrap_cluster(&self.member, &self.description.node, has_auth, meta).await?;
                 complete_restored(&mut self.data_dir, &meta.commands).await?;
                 Ok(wait_for_state(&mut states, self.member.node).await)
             } => bootstrapped,
             failure = first_failure(&recovered.journal, &meta.replica) => Err(OpenError::Replica(failure)),
         }?;
+        check_auth(&state, self.node_state.settings.has_auth())?;
         self.node_state.versions.note_running(state.cluster_version());
         self.peers.addresses.update(addresses(&state));
         manager.context().routing.replace(routing_table(&state));
         let standing = &self.node_state.standing;
-        standing.follow(&state, self.node_state.settings.has_auth());
+        self.node_state.settings.follow(&state, standing);
         // Sets the clocks before anything depends on them, and stops a replaced node before it can accept a write.
         tokio::join!(services.survey.round(in_use(&state)), services.recoverer.look_around());
         if let Err(error) = manager.follow(&state).await {

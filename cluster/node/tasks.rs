@@ -14,7 +14,8 @@ use super::announce::Announcer;
 use crate::base::background::{Duty, Supervisor};
 use crate::base::limits::HOUSEKEEPING_INTERVAL;
 use crate::control::{
-    self, AuthRecorder, Commands, MetaGroupState, Reconciler, ReplicaHealth, Sampler, Survey, Upgrader, reconcile,
+    self, AuthRecorder, Commands, MetaGroupState, OwnSettings, Reconciler, ReplicaHealth, Sampler, Survey, Upgrader,
+    reconcile,
 };
 use crate::features::fork;
 use crate::features::retention;
@@ -70,7 +71,7 @@ impl Tasks {
     pub(super) fn spawn(self, supervisor: &Supervisor) -> Admin {
         let has_auth = self.node_state.settings.has_auth();
         let follower = Follower {
-            has_auth,
+            settings: self.node_state.settings.clone(),
             states: self.states,
             addresses: self.addresses,
             routing: self.routing,
@@ -203,7 +204,7 @@ pub(super) struct Follower {
     pub(super) versions: Arc<Compatibility>,
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) failed: signal::Sender<Option<String>>,
-    pub(super) has_auth: bool,
+    pub(super) settings: OwnSettings,
 }
 
 impl Follower {
@@ -217,7 +218,7 @@ impl Follower {
             }
             let state = Arc::clone(&self.states.borrow_and_update());
             let standing = &self.manager.context().standing;
-            standing.follow(&state, self.has_auth);
+            self.settings.follow(&state, standing);
             self.versions.note_running(state.cluster_version());
             self.addresses.update(addresses(&state));
             // Requests for a new group wait until its replica here is open. It may be the only one.

@@ -671,7 +671,7 @@ pub enum Auth {
     Required = 1,
     /// An operator has ended the requirement, and all nodes still have authentication.
     Ending = 2,
-    /// The data has had authentication, and has come to a sole node that may have none: by a restore, or as the last one left.
+    /// Like OPTIONAL. Up to cluster version 10, a sole node recorded this when it ran without the authentication that it had had.
     Lapsed = 3,
 }
 impl Auth {

@@ -46,6 +46,7 @@ mod settings;
 mod state;
 
 pub use admission::refusals::Refused;
+pub use authentication::callers::{self, Callers};
 pub use authentication::login::{Logins, Policies};
 pub use authentication::token_lease::TokenLease;
 pub use connection::drain::{Drain, Drained};

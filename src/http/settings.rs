@@ -5,6 +5,7 @@ use std::time::Duration;
 use thiserror::Error;
 use weir_protocol::name::STREAM_ROOT;
 
+use crate::authentication::callers::Callers;
 use crate::request::public_url::PublicUrl;
 use crate::request::roots::Roots;
 use crate::response::caching::CacheControl;
@@ -35,8 +36,12 @@ pub struct Settings {
     pub sse_keep_alive: Duration,
     /// How long a request's body may pause. After that the server responds with 408.
     pub request_timeout: Duration,
+    /// Who is served. [`Callers::Authenticated`] needs [`crate::FrontEnd::with_logins`].
+    pub callers: Callers,
+    /// The server's own host names, under which browsers may use it without authentication.
+    pub hosts: Vec<String>,
     /// The origins whose pages may read responses: `*`, or a list separated by commas. Listed origins may send cookies
-    /// and other credentials.
+    /// and other credentials. If it is empty, all pages may with authentication, and only local ones without.
     pub cors_allow_origin: String,
     /// Which caches may keep responses that never change.
     pub cache_control: CacheControl,
@@ -66,7 +71,9 @@ impl Default for Settings {
             sse_max_duration: Duration::from_secs(60),
             sse_keep_alive: Duration::from_secs(15),
             request_timeout: Duration::from_secs(30),
-            cors_allow_origin: "*".to_owned(),
+            callers: Callers::Local,
+            hosts: Vec::new(),
+            cors_allow_origin: String::new(),
             cache_control: CacheControl::default(),
             public_url: String::new(),
             is_encrypted: false,

@@ -5,7 +5,7 @@
 //! table has only the features by which stored entries and data differ.
 
 /// The newest cluster version that this program supports.
-pub const NEWEST_VERSION: u32 = 10;
+pub const NEWEST_VERSION: u32 = 11;
 
 /// The oldest cluster version in which this program serves: that of the last release. Older entries are still applied by their
 /// rules, but older data switches to this version before a request or a leader's duty touches it.
@@ -136,6 +136,10 @@ features! {
         StartTimeouts = "Weir-Start-Timeout needs",
         /// An import into an existing stream holds off writers only while it goes on, and never bypasses their sequence numbers.
         SafeCompletions,
+    }
+    11 => {
+        /// With authentication, nodes prove their membership to each other.
+        PeerProofs,
     }
 }
 

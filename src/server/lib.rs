@@ -5,7 +5,7 @@
 //! | `config/` | the configuration and its layers |
 //! | `run` | a server process: ports, storage, front end, graceful shutdown |
 //! | `admin/` | the admin port: the console, health, metrics and the admin API |
-//! | `peer_tls` | encrypted connections between nodes |
+//! | `peer_port/` | how nodes prove their membership to each other |
 //! | `failure_log` | logging failures that repeat |
 //! | `exposure` | warnings about ports without authentication |
 //! | `logins` | the authentication policy |
@@ -40,7 +40,7 @@ mod logins;
 mod object_storage;
 pub mod open_files;
 mod ownership;
-mod peer_tls;
+mod peer_port;
 mod process_metrics;
 pub mod run;
 mod secret_files;

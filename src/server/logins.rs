@@ -15,9 +15,9 @@ use weir_auth::token::{SecretHash, Token};
 use weir_auth::{Grants, Limiter, Limits, OwnLimits, Policy, Rights};
 use weir_cluster::meta::{MetaState, TokenInfo};
 use weir_cluster::{Admin, Supervisor};
-use weir_http::{Policies, TokenLease};
+use weir_http::{Callers, Policies, TokenLease};
 
-use crate::config::{Config, Switch};
+use crate::config::Config;
 use crate::key_set::{self, KeySet};
 use crate::secret_files::{Contents, MIN_TOKEN_CHARS, SecretFiles};
 
@@ -31,9 +31,6 @@ const MAX_RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 /// Why authentication cannot be set up.
 #[derive(Debug, Error)]
 pub enum LoginsError {
-    /// No credentials are configured, so nobody could even create a token.
-    #[error("auth is on, but no credentials are configured: set auth_token_file, auth_jwt_secret_file or auth_jwks")]
-    Nobody,
     /// A file cannot be read.
     #[error("{key}: {path} cannot be read: {cause}")]
     Unreadable {
@@ -87,23 +84,12 @@ pub(crate) struct Logins {
 impl Logins {
     /// Reads the configured files. Returns `None` if authentication is off.
     pub(crate) fn new(config: &Config) -> Result<Option<Self>, LoginsError> {
-        if config.auth == Switch::Off {
-            let ignored = config.ignored_auth_keys();
-            if !ignored.is_empty() {
-                tracing::warn!(
-                    ?ignored,
-                    "NO AUTHENTICATION: credentials are configured, but auth is off. Set auth = \"on\""
-                );
-            }
+        if config.callers() != Callers::Authenticated {
             return Ok(None);
         }
         let files = SecretFiles::of(config);
         let contents = files.read()?;
         let secrets = contents.secrets()?;
-        if files.is_empty() && config.key_set().is_none() {
-            return Err(LoginsError::Nobody);
-        }
-        warn_of_grants(config);
         metrics::describe_gauge!(
             "weir_auth_source_refused",
             "1 while the secret files or the JWKS cannot be used."
@@ -325,13 +311,6 @@ impl Logins {
 
 fn set_refused(source: &'static str, is_refused: bool) {
     metrics::gauge!("weir_auth_source_refused", "source" => source).set(f64::from(is_refused));
-}
-
-/// Warns of configured grants that may apply to more users than intended.
-fn warn_of_grants(config: &Config) {
-    if !config.auth_jwt_grants.is_empty() && config.key_set().is_some() && config.auth_jwt_issuer.is_none() {
-        tracing::warn!("auth_jwt_grants applies to every issuer that uses the keys of auth_jwks; set auth_jwt_issuer");
-    }
 }
 
 fn stored_token(info: &TokenInfo) -> Token {

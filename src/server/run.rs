@@ -1,5 +1,6 @@
 //! A server process: everything it holds, in the order of startup and shutdown.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,22 +15,24 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tower::util::BoxCloneService;
 use weir_budget::Governor;
 use weir_cluster::{
-    DeliveryOptions, Node, NodeOptions, OpenError, OwnSettings, Platform, SharedSettings, StorageKind, Supervisor,
+    DeliveryOptions, Node, NodeOptions, NodeSettings, OpenError, OwnSettings, PeerProof, Platform, SharedSettings,
+    StorageKind, Supervisor,
 };
 use weir_http::{ConnectionLimits, Drain, FrontEnd, Observer, STALL_TIMEOUT, Services, ShutdownSignal, Trigger};
 use weir_tls::{ClientsTls, ServerFiles, TlsError};
 use weir_webhook::{Poster, SystemResolver};
 
-use crate::admin::{self, Hosts, Phase, Readiness};
-use crate::config::{Advertised, Bound, Config, Mode, Storage, Switch, Unreachable, Wanted};
+use crate::admin::{self, Guard, Phase, Readiness};
+use crate::config::{AccessError, Advertised, Bound, Config, Mode, Storage, Switch, Unreachable, Wanted};
 use crate::data_dir::{self, DataDir, DataDirError};
 use crate::exit::Exit;
 use crate::logins::{self, Logins, LoginsError};
 use crate::object_storage::ObjectStorage;
+use crate::peer_port::PeerPort;
 use crate::signals::{Parent, Signals};
 use crate::telemetry::{self, Metrics};
 use crate::traces::Traces;
-use crate::{exposure, open_files, peer_tls, systemd};
+use crate::{exposure, open_files, systemd};
 
 /// Time limit for flushing the storage on shutdown, after requests had their `drain_timeout`.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,9 +62,9 @@ pub enum RunError {
     /// See [`DataDirError`].
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// A TLS file is missing, although others are set.
-    #[error("{0} must name a file, because {1}")]
-    MissingFile(&'static str, &'static str),
+    /// See [`AccessError`].
+    #[error(transparent)]
+    Access(#[from] AccessError),
     /// See [`TlsError`].
     #[error("TLS: {0}")]
     Tls(#[from] TlsError),
@@ -124,9 +127,7 @@ impl RunError {
             Self::Setup(_) | Self::Serve(_) => Exit::Failed,
             Self::DataDir(_) => Exit::DataDir,
             Self::Listen { .. } => Exit::Address,
-            Self::Unreachable(_) | Self::MissingFile(..) | Self::Tls(_) | Self::Logins(_) | Self::Bucket(_) => {
-                Exit::Usage
-            }
+            Self::Unreachable(_) | Self::Access(_) | Self::Tls(_) | Self::Logins(_) | Self::Bucket(_) => Exit::Usage,
             Self::Cluster(_) | Self::Restart => Exit::Cluster,
             Self::Open(_) => Exit::Open,
             Self::Storage(_) => Exit::Storage,
@@ -225,10 +226,32 @@ struct Process<'a> {
     traces: Traces,
     tls: Option<ClientsTls>,
     logins: Option<Arc<Logins>>,
+    peer_port: PeerPort,
     poster: Arc<Poster>,
     object_storage: ObjectStorage,
     readiness: Readiness,
     data_dir: Option<DataDir>,
+}
+
+/// What the node learns of this process's settings.
+struct Settings {
+    values: BTreeMap<String, String>,
+    logins: Option<Arc<Logins>>,
+    peer_port: PeerPort,
+}
+
+impl NodeSettings for Settings {
+    fn shared(&self) -> SharedSettings {
+        SharedSettings {
+            has_auth: self.logins.is_some(),
+            values: self.values.clone(),
+            secrets: self.logins.as_deref().map(Logins::secret_hashes).unwrap_or_default(),
+        }
+    }
+
+    fn set_peer_proof(&self, proof: PeerProof) {
+        self.peer_port.set_proof(proof);
+    }
 }
 
 /// The three ports, bound but not yet served.
@@ -255,7 +278,7 @@ impl Ports {
         let (peer_listener, peer) = bind("peer_listen", config.peer_listen(mode)).await?;
         let bound = Bound { peer, client, admin };
         let advertised = config.advertised(&bound, mode)?;
-        exposure::warn_of_open_ports(config.auth, config.peer_tls, &bound);
+        exposure::warn_of_open_ports(config, &bound);
         Ok(Self {
             client: socket,
             admin: admin_listener,
@@ -269,17 +292,18 @@ impl Ports {
 impl<'a> Process<'a> {
     /// Reads the configured files, and then locks the data directory, so that a wrong configuration creates nothing.
     fn prepare(config: &'a Config, mode: Mode) -> Result<Self, RunError> {
-        if let Some((key, reason)) = config.missing_file() {
-            return Err(RunError::MissingFile(key, reason));
-        }
+        config.check_access(mode)?;
+        let metrics = Metrics::install().map_err(|cause| RunError::Setup(cause.to_string()))?;
+        let logins = Logins::new(config)?.map(Arc::new);
         let process = Self {
             config,
             mode,
             max_connections: open_files::max_connections(open_files::raise_limit(), config.max_connections),
-            metrics: Metrics::install().map_err(|cause| RunError::Setup(cause.to_string()))?,
+            metrics,
             traces: Traces::default(),
             tls: clients_tls(config)?,
-            logins: Logins::new(config)?.map(Arc::new),
+            peer_port: PeerPort::new(config, logins.as_deref().map(Logins::policies))?,
+            logins,
             poster: Arc::new(poster(config, mode)?),
             object_storage: ObjectStorage::new(config).map_err(RunError::Bucket)?,
             readiness: Readiness::default(),
@@ -308,7 +332,7 @@ impl<'a> Process<'a> {
             self.readiness.clone(),
             metrics.clone(),
             self.logins.clone(),
-            Hosts::new(self.config, &advertised.admin),
+            Guard::new(self.config, &advertised.admin),
             &self.config.client_url(advertised),
             self.config.shown.clone(),
         );
@@ -348,7 +372,7 @@ impl<'a> Process<'a> {
             peer_address = advertised.peer,
             "opening the node"
         );
-        let (network, peer_listener) = peer_tls::open(config, peer_listener)?;
+        let (network, peer_listener) = self.peer_port.open(peer_listener);
         let options = NodeOptions {
             restore: self.object_storage.restore_hook(config),
             tier: self.object_storage.tier.clone(),
@@ -357,7 +381,7 @@ impl<'a> Process<'a> {
                 base_url: config.http().base_url(),
                 client_scheme: Some(config.scheme()),
             },
-            settings: OwnSettings(Some(Arc::new(self.shared_settings()))),
+            settings: OwnSettings(Some(Arc::new(self.settings()))),
             platform: Platform {
                 network,
                 ..Platform::default()
@@ -367,13 +391,11 @@ impl<'a> Process<'a> {
         Ok(Node::open(options, peer_listener).await?)
     }
 
-    fn shared_settings(&self) -> impl Fn() -> SharedSettings + use<> {
-        let values = self.config.compared_values();
-        let logins = self.logins.clone();
-        move || SharedSettings {
-            has_auth: logins.is_some(),
-            values: values.clone(),
-            secrets: logins.as_deref().map(Logins::secret_hashes).unwrap_or_default(),
+    fn settings(&self) -> Settings {
+        Settings {
+            values: self.config.compared_values(),
+            logins: self.logins.clone(),
+            peer_port: self.peer_port.clone(),
         }
     }
 
@@ -387,6 +409,7 @@ impl<'a> Process<'a> {
         if let Some(logins) = &self.logins {
             logins.follow(node.admin(), config.key_set());
         }
+        self.peer_port.follow(node.admin());
     }
 
     fn serve_clients(

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ServerConfig;
-use rustls::server::NoServerSessionStorage;
+use rustls::server::{Acceptor, NoServerSessionStorage};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink};
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use tokio_rustls::{Accept, LazyConfigAcceptor, StartHandshake, TlsAcceptor};
 
 /// How many bytes are drained from a rejected client.
 const LINGER_BYTES: u64 = 64 * 1024;
@@ -28,7 +28,22 @@ pub(crate) async fn accept<IO>(config: Arc<ServerConfig>, io: IO) -> io::Result<
 where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
-    match TlsAcceptor::from(config).accept(io).into_fallible().await {
+    finish(TlsAcceptor::from(config).accept(io)).await
+}
+
+/// Reads the client's first message, for a server that chooses its configuration by it.
+pub(crate) async fn read_hello<IO: AsyncRead + AsyncWrite + Unpin>(io: IO) -> io::Result<StartHandshake<IO>> {
+    let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), io);
+    let start = (&mut acceptor).await;
+    if let Some(refused) = acceptor.take_io() {
+        drain_and_close(refused).await;
+    }
+    start
+}
+
+/// Completes a handshake that has begun.
+pub(crate) async fn finish<IO: AsyncRead + AsyncWrite + Unpin>(accept: Accept<IO>) -> io::Result<TlsStream<IO>> {
+    match accept.into_fallible().await {
         Ok(stream) => Ok(stream),
         Err((error, io)) => {
             drain_and_close(io).await;

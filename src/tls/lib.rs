@@ -13,6 +13,7 @@
 //! | `http_client` | The common setup of outgoing HTTP clients |
 //! | `handshake` | The server's side of a handshake |
 //! | `members` | Mutual TLS between nodes |
+//! | `member_secret` | The certificate of nodes that share a secret |
 //! | `member_verifier` | Which certificates belong to members of the cluster |
 //! | `error` | Why files cannot be used |
 //!
@@ -28,6 +29,7 @@ mod error;
 mod handshake;
 mod http_client;
 mod identity;
+mod member_secret;
 mod member_verifier;
 mod members;
 mod pem;
@@ -49,7 +51,7 @@ pub use authorities::read_authorities;
 pub use clients::{ClientsTls, ServerFiles};
 pub use error::{TlsError, explain};
 pub use http_client::{describe_http_error, http_client, is_this_machine};
-pub use members::{MemberFiles, MembersTls, begins_tls};
+pub use members::{MemberFiles, MembersTls, begins_tls, is_certificate_error};
 pub use pem::{Purpose, purpose};
 pub use text::decode_text;
 pub use trust::ClientFiles;

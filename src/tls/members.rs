@@ -47,6 +47,12 @@ pub struct MembersTls {
     name: ServerName<'static>,
 }
 
+impl PartialEq for MembersTls {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
 impl MembersTls {
     /// Loads the files, and watches them for changes. Members are the nodes whose certificates have `name`. Must be
     /// called within a Tokio runtime.
@@ -99,6 +105,20 @@ impl MembersTls {
     pub async fn accept<IO: AsyncRead + AsyncWrite + Unpin>(&self, io: IO) -> io::Result<server::TlsStream<IO>> {
         let config = Arc::clone(&self.configs.current().server);
         handshake::accept(config, io).await
+    }
+
+    /// Like [`MembersTls::accept`], with the one of `all` whose name the peer asks for, or else with the first. Returns which.
+    ///
+    /// # Errors
+    /// If the peer is not a member.
+    pub async fn accept_any(all: &[Self], stream: TcpStream) -> io::Result<(&Self, server::TlsStream<TcpStream>)> {
+        let first = all.first().ok_or(io::ErrorKind::PermissionDenied)?;
+        let start = handshake::read_hello(stream).await?;
+        let hello = start.client_hello();
+        let is_named = |tls: &&Self| hello.server_name() == Some(&tls.name.to_str());
+        let tls = all.iter().find(is_named).unwrap_or(first);
+        let config = Arc::clone(&tls.configs.current().server);
+        Ok((tls, handshake::finish(start.into_stream(config)).await?))
     }
 
     /// Completes, with the reason, when the other node's certificate has expired or its CA is no longer trusted. The caller
@@ -158,6 +178,13 @@ impl Loaded for Configs {
             defect => TlsError::unfit(certificate, defect),
         })
     }
+}
+
+/// Whether a handshake has failed because the other side presented a certificate that is not trusted.
+#[must_use]
+pub fn is_certificate_error(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
 }
 
 /// The first byte of every TLS connection. HTTP/2 without TLS begins with a letter.

@@ -45,6 +45,8 @@ pub(super) struct OwnAddresses {
     working: Option<Range<Instant>>,
     /// The addresses of nodes that have called without naming a cluster since the last round.
     visitors: BTreeSet<String>,
+    /// Whether a member of any cluster has connected.
+    was_called: bool,
     neighbours: Vec<Neighbour>,
 }
 
@@ -129,6 +131,14 @@ impl Standing {
             confirmed_ms: addresses.claim.confirmed_at_ms.map(since),
             met_at: addresses.claim.met_at.iter().cloned().collect(),
         }
+    }
+
+    pub(crate) fn note_member_call(&self) {
+        self.state.lock().addresses.was_called = true;
+    }
+
+    pub(crate) fn was_called_by_a_member(&self) -> bool {
+        self.state.lock().addresses.was_called
     }
 
     pub(crate) fn note_visitor(&self, address: &str) {

@@ -245,10 +245,9 @@ impl Standing {
         self.step(Event::Isolate(verdict));
     }
 
-    /// Takes from the meta group's state whether the node may serve. A sole node needs no authentication: it is all nodes.
+    /// Takes from the meta group's state whether the node may serve.
     pub(crate) fn follow(&self, meta: &MetaState, has_auth: bool) {
-        let nodes = meta.nodes().values().filter(|info| info.state.in_use()).count();
-        let lacks_auth = !has_auth && meta.auth() == Auth::Required && nodes > 1;
+        let lacks_auth = !has_auth && meta.auth() == Auth::Required;
         self.change(|state| {
             if lacks_auth && !state.rules.lacks_auth {
                 tracing::error!(

@@ -78,9 +78,13 @@ pub(crate) fn relation(facts: &Facts<'_>) -> Relation {
     let has_met_us = tenures().flat_map(|tenure| &tenure.met_at).any(is_ours);
     let has_stopped = facts.other.iter().all(|hello| hello.is_isolated);
     let has_no_claim = tenures().next().is_some() && other.age_ms == 0;
+    let is_alone = !own.is_restored && facts.addresses.len() == 1;
     if !is_at_a_member && !has_met_us {
         Relation::Stranger
     } else if own.is_restored && other.working_ms > 0 && other.has_outlasted(&own) {
+        Relation::Incumbent
+    } else if is_alone && has_met_us && other.working_ms > 0 && other.age_ms > own.age_ms {
+        // It has formed while that cluster was down, perhaps on the new disk of a member.
         Relation::Incumbent
     } else if is_at_a_member && has_no_claim && !has_stopped {
         Relation::Waiting
@@ -125,7 +129,7 @@ impl Neighbour {
             Relation::Incumbent => format!(
                 "its cluster has given way to the cluster {other}, which has the later claim to these addresses. To \
                  replace that cluster, stop its nodes, and run `weir cluster recover` here. To join it, move this \
-                 node's data directory aside, and start it with an empty one"
+                 node's data directory aside, and start it with an empty one and with --join"
             ),
             Relation::Waiting => format!(
                 "a node of another cluster, {other}, waits at a member's address, so this cluster goes on. It will \

@@ -8,7 +8,7 @@ use weir_proto::meta::Auth;
 use weir_protocol::reason::FaultReason;
 
 use super::{AdminError, AdminInputs, Control};
-use crate::control::{Commands, OwnSettings, Survey, differences};
+use crate::control::{Commands, OwnSettings, PeerProof, Survey, differences, in_use};
 use crate::replication::replicas::ReplicaManager;
 
 /// The settings that differ between nodes, and whether nodes need authentication.
@@ -49,19 +49,26 @@ impl Settings {
         self.control.state().auth() == Auth::Required
     }
 
-    /// Warns if this node serves without authentication although its data has had it, as a sole node may.
+    /// Asks the other nodes, and returns whether all that respond have this node's value of a setting.
+    pub async fn agrees_on(&self, key: &str) -> bool {
+        self.survey.round(in_use(&self.control.state())).await;
+        !self.differing_settings().contains_key(key)
+    }
+
+    /// Warns while this node has authentication, but still admits peers without a proof of membership.
     pub(super) fn auth_warning(&self) -> Option<String> {
         let state = self.control.state();
-        let has_had_auth = matches!(state.auth(), Auth::Required | Auth::Lapsed) || !state.tokens().is_empty();
-        let is_open = !self.own_settings.has_auth() && self.auth_refusal().is_none();
-        (has_had_auth && is_open).then(|| {
-            format!(
-                "node {} serves everybody, although the cluster has tokens or previously required authentication: set \
-                 auth = \"on\". If that is intended, run `weir cluster auth optional`, and revoke any tokens while \
-                 auth is on",
-                self.node
-            )
-        })
+        let own = self.own_settings.0.as_ref()?.shared();
+        let needs_certificates = own.values.get("peer_tls").is_some_and(|value| value == "require");
+        if !own.has_auth || needs_certificates || PeerProof::of(&state) != PeerProof::Optional {
+            return None;
+        }
+        let end = match state.auth() {
+            Auth::Required => "the cluster has switched to its new version: run `weir cluster upgrade`",
+            Auth::Ending => "authentication is required again: run `weir cluster auth required`",
+            Auth::Optional | Auth::Lapsed => "all nodes have authentication",
+        };
+        Some(format!("the peer ports admit anybody until {end}"))
     }
 
     /// Why this node must serve no admin request, if it must not: it lacks the cluster's authentication.

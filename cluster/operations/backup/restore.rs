@@ -252,7 +252,7 @@ fn fill_data_dir(
     let mut commands = Vec::new();
     // Earlier releases do not record authentication, but only a node that has it hands out its tokens.
     if manifest.provenance.had_auth || !manifest.tokens.is_empty() {
-        commands.push(Identity::auth_command());
+        commands.push(Identity::auth_command().encode());
     }
     commands.push(crate::features::streams::new_epoch().encode());
     if state.cluster().is_some_and(|cluster| cluster.slots != slots) {

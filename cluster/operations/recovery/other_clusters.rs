@@ -139,9 +139,9 @@ impl Recoverer {
         self.standing().tenure(self.manager.context().time.system_time())
     }
 
-    /// Where a restored node may find the cluster that had its address before.
+    /// Where a restored or a sole node may find the cluster that had its address before.
     fn former_addresses(&self) -> BTreeSet<String> {
-        if !self.tenure().is_restored {
+        if !self.tenure().is_restored && in_use(&self.state()).count() > 1 {
             return BTreeSet::new();
         }
         let mut addresses = self.standing().take_leads();

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use weir_server::config::{Config, Switch};
+use weir_http::Callers;
+use weir_server::config::Config;
 
 use crate::format::shell_quote;
 
@@ -17,7 +18,7 @@ pub(super) struct Access {
 
 impl Access {
     pub(super) fn new(config: &Config) -> Self {
-        let token_file = if config.auth == Switch::On {
+        let token_file = if config.callers() == Callers::Authenticated {
             match &config.auth_token_file {
                 Some(path) => Some(path_argument(path)),
                 None => Some("FILE_WITH_A_TOKEN".to_owned()),

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,10 +23,11 @@ use super::busy_body::BusyBody;
 use super::fragment::MAX_HEAD_BYTES;
 use super::guarded_io::GuardedIo;
 use super::head_timer::HeadTimer;
-use super::peer::Peer;
+use super::peer::{Peer, Remote};
 use super::shutdown::ShutdownSignal;
 use super::socket::Socket;
 use super::table::{Connection, Open};
+use crate::authentication::callers::is_local_connection;
 
 /// The most header fields in an HTTP/1.1 request.
 const MAX_HEADER_FIELDS: usize = 100;
@@ -96,23 +96,26 @@ where
         }
     }
 
-    /// The address of a connection's client, if requests are to carry it. Fails if the client has reset the connection.
-    pub(super) fn client_address(&self, stream: &TcpStream) -> io::Result<Option<IpAddr>> {
-        let address = stream.peer_addr()?;
-        Ok(self.limits.tells_address.then_some(address.ip()))
+    /// Where a connection comes from. Fails if the client has reset it.
+    pub(super) fn remote(&self, stream: &TcpStream) -> io::Result<Remote> {
+        let address = stream.peer_addr()?.ip();
+        Ok(Remote {
+            address: self.limits.tells_address.then_some(address),
+            is_local: is_local_connection(address, stream.local_addr()?.ip()),
+        })
     }
 
     /// Serves one connection until it ends.
     pub(super) fn connection(
         &self,
         socket: Socket,
-        address: Option<IpAddr>,
+        remote: Remote,
         open: Open,
     ) -> impl Future<Output = ()> + Send + use<S> {
         let limits = self.limits;
         let io = GuardedIo::new(socket, Arc::clone(&open.0), limits.header_timeout, limits.stall_timeout);
-        let peer = Arc::new(Peer::new(Arc::clone(&open.0), address));
-        let mut http_11 = Peer::new(Arc::clone(&open.0), address);
+        let peer = Arc::new(Peer::new(Arc::clone(&open.0), remote));
+        let mut http_11 = Peer::new(Arc::clone(&open.0), remote);
         http_11.half_close = Some(io.half_close());
         http_11.writer = io.writer();
         let http_11 = Arc::new(http_11);

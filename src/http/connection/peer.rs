@@ -18,6 +18,8 @@ pub(crate) struct Peer {
     pub(crate) connection: Arc<Connection>,
     /// The client's address, if [`crate::ConnectionLimits::tells_address`] is set. A trusted proxy may have forwarded it.
     pub(crate) address: Option<IpAddr>,
+    /// Whether the connection comes from this machine.
+    pub(crate) is_local: bool,
     /// Only over HTTP/1.1, as is the next one.
     pub(crate) half_close: Option<Arc<HalfClose>>,
     /// A handler may bypass hyper and write to the socket itself, if its response is the only one on the connection and is sent in
@@ -27,11 +29,19 @@ pub(crate) struct Peer {
     account: OnceLock<Client>,
 }
 
+/// Where a connection comes from. [`Peer`] describes the fields.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Remote {
+    pub(super) address: Option<IpAddr>,
+    pub(super) is_local: bool,
+}
+
 impl Peer {
-    pub(super) fn new(connection: Arc<Connection>, address: Option<IpAddr>) -> Self {
+    pub(super) fn new(connection: Arc<Connection>, Remote { address, is_local }: Remote) -> Self {
         Self {
             connection,
             address,
+            is_local,
             half_close: None,
             writer: None,
             account: OnceLock::new(),
@@ -44,10 +54,14 @@ impl Peer {
 
     /// The same connection, for a request that a proxy has forwarded from `address`.
     pub(super) fn forwarded_from(&self, address: IpAddr) -> Self {
+        let remote = Remote {
+            address: Some(address),
+            is_local: self.is_local,
+        };
         Self {
             half_close: self.half_close.clone(),
             writer: self.writer.clone(),
-            ..Self::new(Arc::clone(&self.connection), Some(address))
+            ..Self::new(Arc::clone(&self.connection), remote)
         }
     }
 
@@ -68,7 +82,8 @@ impl Peer {
         let table = super::table::ConnectionTable::new(1, weir_budget::Governor::of_process());
         let open = table.open(Client::node().clone()).unwrap();
         let mut extensions = Extensions::new();
-        extensions.insert(Arc::new(Self::new(Arc::clone(&open.0), address)));
+        let is_local = address.is_none_or(|address| address.to_canonical().is_loopback());
+        extensions.insert(Arc::new(Self::new(Arc::clone(&open.0), Remote { address, is_local })));
         extensions
     }
 }

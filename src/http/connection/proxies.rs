@@ -84,7 +84,7 @@ fn parse_network(entry: &str) -> Result<IpNet, TrustedProxiesError> {
 }
 
 /// Some proxies add the client's port, or brackets.
-fn parse_address(entry: &[u8]) -> Option<IpAddr> {
+pub(crate) fn parse_address(entry: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(entry).ok()?.trim();
     let with_port = || text.parse::<SocketAddr>().ok().map(|address| address.ip());
     let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));

@@ -145,17 +145,17 @@ where
 
     fn serve(&mut self, stream: TcpStream) {
         // Its request may have waited through a long pause of this process, and its client has moved on.
-        let Ok(address) = self.http.client_address(&stream) else {
+        let Ok(remote) = self.http.remote(&stream) else {
             return;
         };
-        let Some(open) = self.table.open(Network::at(address).account()) else {
+        let Some(open) = self.table.open(Network::at(remote.address).account()) else {
             return;
         };
         set_nodelay(&stream);
         let governor = self.table.governor;
         limit_unsent_bytes(&stream, governor);
         let Some(tls) = self.tls.clone() else {
-            self.open.spawn(self.http.connection(stream.into(), address, open));
+            self.open.spawn(self.http.connection(stream.into(), remote, open));
             return;
         };
         let http = self.http.clone();
@@ -174,7 +174,7 @@ where
             tokio::select! {
                 biased;
                 reason = tls.distrusted(&stream) => tracing::debug!(reason, "a client's connection was closed"),
-                () = http.connection(stream.into(), address, open) => {}
+                () = http.connection(stream.into(), remote, open) => {}
             }
         });
     }

@@ -35,6 +35,8 @@ const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resour
 /// Which origins' pages may read responses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Cors {
+    /// All origins that `authentication::callers` lets in, without cookies.
+    Unset,
     /// All origins, without cookies.
     Any,
     /// These origins, with cookies and other credentials. A `*` within one stands for part of its host, or for any port.
@@ -42,42 +44,51 @@ pub(crate) enum Cors {
 }
 
 impl Cors {
-    /// Parses `*` or a list of origins separated by commas. `None` for anything else.
+    /// Parses nothing, `*` or a list of origins separated by commas. `None` for anything else.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        if text.trim() == "*" {
-            return Some(Self::Any);
+        match text.trim() {
+            "" => Some(Self::Unset),
+            "*" => Some(Self::Any),
+            text => text.split(',').map(parse_origin).collect::<Option<_>>().map(Self::Only),
         }
-        text.split(',').map(parse_origin).collect::<Option<_>>().map(Self::Only)
+    }
+
+    /// Whether the operator has allowed this origin.
+    pub(crate) fn lists(&self, origin: &str) -> bool {
+        match self {
+            Self::Unset => false,
+            Self::Any => true,
+            Self::Only(origins) => origins.iter().any(|allowed| origin_matches(allowed, origin)),
+        }
     }
 
     /// The value of `Access-Control-Allow-Origin` for this request.
     pub(crate) fn allowed_origin(&self, request: &HeaderMap) -> Option<HeaderValue> {
         match self {
-            Self::Any => Some(const { HeaderValue::from_static("*") }),
+            Self::Unset | Self::Any => Some(const { HeaderValue::from_static("*") }),
             Self::Only(origins) => match origins.as_slice() {
                 [origin] if !is_pattern(origin) => Some(origin.clone()),
-                origins => {
+                _ => {
                     let origin = request.get(ORIGIN)?;
-                    let is_allowed = origins.iter().any(|allowed| origin_matches(allowed, origin));
-                    is_allowed.then(|| origin.clone())
+                    self.lists(origin.to_str().ok()?).then(|| origin.clone())
                 }
             },
         }
     }
 
     /// Adds the CORS headers to a response.
-    pub(crate) fn add_headers(&self, allowed: Option<HeaderValue>, headers: &mut HeaderMap) {
+    pub(crate) fn add_headers(&self, allowed: Option<HeaderValue>, may_embed: bool, headers: &mut HeaderMap) {
         headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED_HEADERS);
-        let policy = match self {
-            Self::Any => const { HeaderValue::from_static("cross-origin") },
-            Self::Only(origins) => {
-                headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
-                if origins.len() > 1 || origins.iter().any(is_pattern) {
-                    response::vary(headers, "origin");
-                }
-                // This concerns pages that embed a response without CORS. For the others, CORS decides.
-                const { HeaderValue::from_static("same-site") }
+        if let Self::Only(origins) = self {
+            headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+            if origins.len() > 1 || origins.iter().any(is_pattern) {
+                response::vary(headers, "origin");
             }
+        }
+        // This concerns pages that embed a response without CORS. For the others, CORS decides.
+        let policy = match self {
+            Self::Unset | Self::Any if may_embed => const { HeaderValue::from_static("cross-origin") },
+            _ => const { HeaderValue::from_static("same-site") },
         };
         headers.insert(RESOURCE_POLICY, policy);
         if let Some(origin) = allowed {
@@ -101,7 +112,7 @@ fn is_pattern(origin: &HeaderValue) -> bool {
 }
 
 /// Whether an origin equals the allowed one, or matches it as a pattern.
-fn origin_matches(allowed: &HeaderValue, origin: &HeaderValue) -> bool {
+fn origin_matches(allowed: &HeaderValue, origin: &str) -> bool {
     let allowed = allowed.as_bytes();
     let origin = origin.as_bytes();
     let Some(star) = allowed.iter().position(|byte| *byte == b'*') else {

@@ -48,6 +48,8 @@ codes! {
     MethodNotAllowed = METHOD_NOT_ALLOWED "method-not-allowed" "The method is not supported here";
     LoginNeeded = UNAUTHORIZED "login-needed" "Authentication is required";
     Forbidden = FORBIDDEN "forbidden" "Permission denied";
+    NotLocal = FORBIDDEN "not-local" "Only local callers are served";
+    CrossSite = FORBIDDEN "cross-site" "Other sites may not use this port";
     LimitReached = TOO_MANY_REQUESTS "limit-reached" "The client exceeded a rate limit";
     InvalidHost = BAD_REQUEST "invalid-host" "The Host header is missing or sent twice";
     InvalidHeader = BAD_REQUEST "invalid-header" "A header is not valid";

@@ -1,13 +1,16 @@
 //! The middleware around every request and its response.
 
 use axum::response::{IntoResponse, Response};
-use http::header::{ALLOW, CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS};
+use http::header::{
+    ALLOW, CONNECTION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, HOST, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS,
+};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
 use tokio::time::Instant;
 
 use super::front_end::FrontEnd;
 use super::pipeline::Call;
+use crate::authentication::callers;
 use crate::connection::fragment::FragmentDropped;
 use crate::observe;
 use crate::request::route::{Route, STREAM_METHODS};
@@ -30,12 +33,21 @@ pub(super) async fn pass(front_end: &FrontEnd, call: &mut Call) -> Response {
     let is_http_1 = request.version < Version::HTTP_2;
     observe::note_operation(request, operation);
     let origin = common.cors.allowed_origin(&request.headers);
-    let mut response = match refuse(request) {
-        Some(problem) => {
+    let may_embed = callers::may_embed(&common.settings, &common.cors, &request.headers);
+    let is_read = request.method == Method::GET;
+    let is_preflight = request.method == Method::OPTIONS;
+    let refusal = match refuse(request) {
+        Some(problem) => Some(problem.into_response()),
+        // A preflight succeeds for every page, which can then read why its request is refused.
+        None if is_preflight || !is_client_port => None,
+        None => callers::refuse(&common.settings, &common.cors, request).map(|problem| call.route.refuse(problem)),
+    };
+    let mut response = match refusal {
+        Some(refusal) => {
             call.linger();
-            problem.into_response()
+            refusal
         }
-        None if request.method == Method::OPTIONS => preflight(&request.headers),
+        None if is_preflight => preflight(&request.headers),
         None => front_end.serve(call).await,
     };
     if is_head || matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) {
@@ -48,6 +60,11 @@ pub(super) async fn pass(front_end: &FrontEnd, call: &mut Call) -> Response {
     // Keeps browsers from guessing another content type.
     let nosniff = const { HeaderValue::from_static("nosniff") };
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, nosniff);
+    if is_read && is_client_port {
+        // A stream may hold a page, which must not run in the origin of an application that forwards to this port.
+        let sandbox = const { HeaderValue::from_static("sandbox") };
+        response.headers_mut().entry(CONTENT_SECURITY_POLICY).or_insert(sandbox);
+    }
     let status = response.status();
     // A load balancer or a Kubernetes Service chooses a node per connection, so the retry needs a new one.
     if status == StatusCode::SERVICE_UNAVAILABLE && is_http_1 {
@@ -62,7 +79,7 @@ pub(super) async fn pass(front_end: &FrontEnd, call: &mut Call) -> Response {
         "answered"
     );
     if is_client_port {
-        common.cors.add_headers(origin, response.headers_mut());
+        common.cors.add_headers(origin, may_embed, response.headers_mut());
     }
     if let Some(pending) = pending {
         pending.finish(status);

@@ -18,19 +18,19 @@
 //! | `keys` | the key that signs webhooks |
 //! | `console` | the files of the web console |
 //! | `streams` | the client API, for the console |
-//! | `browser` | protection from other sites |
+//! | `guard` | protection from other machines and other sites |
 //! | `login`, `whoami` | authentication on this port; the caller's permissions |
 //! | `node` | the version and the settings of this process |
 //! | `metrics` | `/metrics` |
 //! | `problem` | error responses of the admin API |
 
 pub(crate) mod audit;
-mod browser;
 mod changes;
 mod cluster;
 mod console;
 mod credentials;
 mod downloads;
+mod guard;
 pub(crate) mod history;
 mod keys;
 mod login;
@@ -64,7 +64,7 @@ use weir_http::FrontEnd;
 use crate::config::ShownSettings;
 use crate::logins::Logins;
 use crate::telemetry::Metrics;
-pub(crate) use browser::Hosts;
+pub(crate) use guard::Guard;
 use problem::{Code, Problem};
 
 /// Paths that monitoring polls.
@@ -153,7 +153,7 @@ pub(crate) fn router(
     readiness: Readiness,
     metrics: Metrics,
     logins: Option<Arc<Logins>>,
-    hosts: Hosts,
+    guard: Guard,
     client_url: &str,
     settings: ShownSettings,
 ) -> Router {
@@ -205,7 +205,7 @@ pub(crate) fn router(
         .layer(from_fn_with_state(admin.clone(), streams::route_client_api))
         .layer(from_fn_with_state((logins, admin.readiness.clone()), login::check))
         .layer(from_fn_with_state(admin.readiness.clone(), login::require_cluster_auth))
-        .layer(from_fn_with_state(hosts, browser::guard))
+        .layer(from_fn_with_state(guard, guard::pass))
         .with_state(admin)
 }
 

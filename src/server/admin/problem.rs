@@ -18,6 +18,8 @@ pub(super) enum Code {
     LoginNeeded,
     /// The token lacks the administer permission.
     Forbidden,
+    /// The request comes from another machine, and the node has no authentication.
+    NotLocal,
     /// The request comes from a page of another origin.
     CrossSite,
     /// A browser uses a host name that another site may control.
@@ -46,9 +48,10 @@ const RETRY_AFTER_SECONDS: u32 = 2;
 impl Code {
     /// All kinds, for the test that compares them with the README.
     #[cfg(test)]
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::LoginNeeded,
         Self::Forbidden,
+        Self::NotLocal,
         Self::CrossSite,
         Self::UnknownHost,
         Self::NotJson,
@@ -66,6 +69,7 @@ impl Code {
         match self {
             Self::LoginNeeded => (StatusCode::UNAUTHORIZED, "login-needed", "Authentication is required"),
             Self::Forbidden => (StatusCode::FORBIDDEN, "forbidden", "Permission denied"),
+            Self::NotLocal => (StatusCode::FORBIDDEN, "not-local", "Only local callers are served"),
             Self::CrossSite => (StatusCode::FORBIDDEN, "cross-site", "Other sites may not use this port"),
             Self::UnknownHost => (
                 StatusCode::FORBIDDEN,

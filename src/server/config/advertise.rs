@@ -45,7 +45,7 @@ impl Config {
     }
 
     /// The address for other nodes: by default the port of `listen` minus one, on the same IP address. A standalone
-    /// node listens on loopback, as this port has no authentication.
+    /// node listens on loopback, as nobody is meant to call it there.
     pub(crate) fn peer_listen(&self, mode: Mode) -> SocketAddr {
         let ip = if self.is_standalone(mode) {
             loopback(self.listen.ip())

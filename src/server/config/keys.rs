@@ -122,7 +122,7 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Node,
         kind: Kind::DnsNames,
         default: "",
-        help: "The host names under which browsers may open the console while auth is off, besides IP addresses, localhost and the host of admin_advertise",
+        help: "The host names under which browsers may open the console without authentication, besides IP addresses, localhost and the host of admin_advertise",
     },
     Key {
         name: "tls_cert",
@@ -149,11 +149,10 @@ pub(crate) const KEYS: &[Key] = &[
     Key {
         name: "peer_tls",
         scope: Scope::Cluster,
-        kind: Kind::OneOf(&["off", "accept", "use", "require"]),
-        default: "off",
-        help: "Whether traffic between nodes is encrypted: 'accept' allows encrypted connections, 'use' also opens \
-         them, and 'require' refuses unencrypted connections. In a running cluster, go through these steps in \
-         order, and finish each step on all nodes first",
+        kind: Kind::OneOf(&["auto", "off", "accept", "use", "require"]),
+        default: "auto",
+        help: "Whether other nodes need a certificate from peer_tls_ca; auto means require if the certificates are \
+         set. While you add certificates to a running cluster, accept or use also admits nodes that have none yet",
     },
     Key {
         name: "peer_tls_cert",
@@ -492,16 +491,17 @@ pub(crate) const KEYS: &[Key] = &[
     Key {
         name: "auth",
         scope: Scope::Cluster,
-        kind: Kind::OneOf(&["off", "on"]),
-        default: "off",
-        help: "Whether clients and operators must authenticate; if off, anyone who reaches the ports may do everything",
+        kind: Kind::OneOf(&["auto", "off", "on"]),
+        default: "auto",
+        help: "Whether callers must authenticate; auto means on if credentials are set, and otherwise serves only this \
+         machine. With off, anyone who reaches the ports may do everything",
     },
     Key {
         name: "auth_token_file",
         scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
-        help: "A file with the operator's token, which allows everything; the same on all nodes",
+        help: "A file with the operator's token, which allows everything, and with which nodes prove that they are members; the same on all nodes",
     },
     Key {
         name: "auth_token_staleness",
@@ -554,7 +554,7 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Cluster,
         kind: Kind::Text,
         default: "",
-        help: "The issuer (iss) that a JWT must have; if unset, any issuer is accepted",
+        help: "The issuer (iss) that a JWT must have; required with auth_jwks",
     },
     Key {
         name: "auth_jwt_grants",
@@ -607,8 +607,9 @@ pub(crate) const KEYS: &[Key] = &[
         name: "cors_allow_origin",
         scope: Scope::Node,
         kind: Kind::Origins,
-        default: "*",
-        help: "The origins whose pages may read responses (CORS); named origins may send credentials",
+        default: "",
+        help: "The origins whose pages may use the client port (CORS); named origins may send credentials. By default, \
+         all pages may with authentication, and only local pages without",
     },
     Key {
         name: "cache_control",

@@ -8,11 +8,13 @@
 //! | `mistakes` | values that are certainly mistakes, and their corrections |
 //! | `layers` | the layers, each checked by itself |
 //! | `flags` | command-line flags, generated from the keys |
+//! | `access` | who may call, as it follows from the settings |
 //! | `advertise` | the addresses that a node advertises |
 //! | `memory`, `memory_limit` | the memory budget; the limit of the container or machine |
 //! | `shared` | the settings that all nodes should have in common |
 //! | `print` | `weir config` |
 
+mod access;
 mod advertise;
 mod directory;
 mod flags;
@@ -42,6 +44,9 @@ use weir_auth::secret::Redacted;
 use weir_bucket::BucketUrl;
 use weir_subscription::Networks;
 
+pub use access::AccessError;
+pub(crate) use access::PeerCertificates;
+use access::{Auth, PeerTls};
 pub(crate) use advertise::Advertised;
 pub use advertise::{Bound, Unreachable};
 pub use flags::ConfigArgs;
@@ -110,24 +115,10 @@ enum WebhookNetworks {
     Private,
 }
 
-/// The step of a cluster's migration to encrypted connections between nodes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum PeerTls {
-    /// Neither opens nor accepts encrypted connections.
-    Off,
-    /// Accepts both kinds.
-    Accept,
-    /// Opens encrypted ones, and accepts both kinds.
-    Use,
-    /// Only encrypted ones.
-    Require,
-}
-
 /// Whether something is on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Switch {
+pub(crate) enum Switch {
     /// Off.
     Off,
     /// On.
@@ -174,7 +165,7 @@ pub struct Config {
     pub(crate) tls_key: Option<PathBuf>,
     #[serde(deserialize_with = "optional")]
     pub(crate) tls_client_ca: Option<PathBuf>,
-    pub(crate) peer_tls: PeerTls,
+    peer_tls: PeerTls,
     #[serde(deserialize_with = "optional")]
     pub(crate) peer_tls_cert: Option<PathBuf>,
     #[serde(deserialize_with = "optional")]
@@ -239,8 +230,7 @@ pub struct Config {
     /// How long requests in flight may take on shutdown.
     #[serde(deserialize_with = "length_of_time")]
     pub drain_timeout: Duration,
-    /// Whether clients and operators must authenticate.
-    pub auth: Switch,
+    auth: Auth,
     /// The file with the operator's token.
     #[serde(deserialize_with = "optional")]
     pub auth_token_file: Option<PathBuf>,
@@ -291,25 +281,6 @@ impl Config {
         args.load().ok().map(|(config, _)| config)
     }
 
-    /// The keys that are set and have no effect, because `auth` is off.
-    pub(crate) fn ignored_auth_keys(&self) -> Vec<&'static str> {
-        if self.auth == Switch::On {
-            return Vec::new();
-        }
-        let keys = [
-            ("auth_token_file", self.auth_token_file.is_some()),
-            ("auth_anonymous", !self.auth_anonymous.is_empty()),
-            ("auth_jwt_secret_file", self.auth_jwt_secret_file.is_some()),
-            ("auth_jwks", self.auth_jwks.is_some()),
-            ("auth_jwks_ca", self.auth_jwks_ca.is_some()),
-            ("auth_jwt_audience", self.auth_jwt_audience.is_some()),
-            ("auth_jwt_issuer", self.auth_jwt_issuer.is_some()),
-            ("auth_jwt_grants", !self.auth_jwt_grants.is_empty()),
-        ];
-        let set_keys = keys.into_iter().filter(|(_, is_set)| *is_set);
-        set_keys.map(|(key, _)| key).collect()
-    }
-
     /// The settings of the HTTP front end.
     pub(crate) fn http(&self) -> weir_http::Settings {
         weir_http::Settings {
@@ -329,6 +300,8 @@ impl Config {
             sse_max_duration: self.sse_max_duration,
             sse_keep_alive: self.sse_keep_alive,
             request_timeout: self.request_timeout,
+            callers: self.callers(),
+            hosts: self.own_hosts(),
             cors_allow_origin: self.cors_allow_origin.clone(),
             cache_control: self.cache_control,
             public_url: self.public_url.clone(),
@@ -405,30 +378,6 @@ impl Config {
             ));
         }
         Ok(config)
-    }
-
-    /// The first TLS key that is missing although others are set, and why it is needed. Checked only when a server
-    /// starts, so that `weir config` accepts each key by itself.
-    pub(crate) fn missing_file(&self) -> Option<(&'static str, &'static str)> {
-        let has_peer_tls = self.peer_tls != PeerTls::Off;
-        let for_peers = "peer_tls is not off";
-        let rules = [
-            ("tls_cert", self.tls_key.is_some(), &self.tls_cert, "tls_key is set"),
-            ("tls_key", self.tls_cert.is_some(), &self.tls_key, "tls_cert is set"),
-            (
-                "tls_cert",
-                self.tls_client_ca.is_some(),
-                &self.tls_cert,
-                "tls_client_ca is set",
-            ),
-            ("peer_tls_cert", has_peer_tls, &self.peer_tls_cert, for_peers),
-            ("peer_tls_key", has_peer_tls, &self.peer_tls_key, for_peers),
-            ("peer_tls_ca", has_peer_tls, &self.peer_tls_ca, for_peers),
-        ];
-        let missing = rules
-            .into_iter()
-            .find(|(_, is_needed, file, _)| *is_needed && file.is_none());
-        missing.map(|(key, _, _, reason)| (key, reason))
     }
 
     /// Where the keys that sign JWTs are.

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use weir_http::Callers;
+
 use super::keys::{KEYS, Key, Scope};
 use super::kind::{Kind, items};
-use super::{Config, ShownSettings, Switch, units};
+use super::{Config, PeerCertificates, ShownSettings, units};
 
 fn shared(settings: &ShownSettings) -> impl Iterator<Item = (&'static Key, &str)> {
     let keys = KEYS.iter().filter(|key| key.scope == Scope::Cluster);
@@ -37,10 +39,16 @@ fn comparable(kind: &Kind, text: &str) -> String {
 impl Config {
     /// The values that nodes compare. Without authentication, its other settings have no effect, and are left out.
     pub(crate) fn compared_values(&self) -> BTreeMap<String, String> {
-        let has_effect = |key: &Key| self.auth == Switch::On || !key.name.starts_with("auth_");
-        let compared = shared(&self.shown).filter(|(key, _)| has_effect(key));
+        let has_auth = self.callers() == Callers::Authenticated;
+        let compared = shared(&self.shown).filter(|(key, _)| has_auth || !key.name.starts_with("auth_"));
+        let value = |key: &Key, text: &str| match (key.name, text) {
+            ("auth", "auto") if has_auth => "on".to_owned(),
+            ("peer_tls", "auto") if self.peer_certificates() == PeerCertificates::Required => "require".to_owned(),
+            ("peer_tls", "auto") => "off".to_owned(),
+            _ => comparable(&key.kind, text),
+        };
         compared
-            .map(|(key, text)| (key.name.to_owned(), comparable(&key.kind, text)))
+            .map(|(key, text)| (key.name.to_owned(), value(key, text)))
             .collect()
     }
 }
