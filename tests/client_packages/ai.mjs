@@ -8,7 +8,7 @@ import { Weir } from "weir-client"
 import { INTERRUPTED, readReply, respond, resume, stop, WeirChatTransport } from "weir-client/ai"
 import { until } from "../kit/node/waiting.mjs"
 import { Page, textOf } from "./chat.mjs"
-import { describe, newName, nodes, range, test, token, weir, withResolvers } from "./support.mjs"
+import { describe, newName, nodes, range, sharing, test, token, weir, withResolvers } from "./support.mjs"
 
 const counted = (count) => range(count).map((n) => `${n} `).join("")
 
@@ -324,7 +324,7 @@ await describe("the adapter", () => {
         if (app.calls > 0) await until(async () => (await weir.head(app.name)).closed)
         return fetch(url, init)
       }
-      const app = backend({ writerTimeoutSeconds: 8 }, new Weir({ nodes, token, fetch: cutOff, shareRequests: true }))
+      const app = backend({ writerTimeoutSeconds: 8 }, sharing(new Weir({ nodes, token, fetch: cutOff })))
       await new Tab(app).sendMessage({ text: "Count" })
       return app.calls > 0 && app
     }
@@ -345,7 +345,7 @@ await describe("the adapter", () => {
       if (init.body?.length > 200_000) madeAtFirstBatch ??= made
       return response
     }
-    const app = backend({ generate: () => ReadableStream.from(chunks()) }, new Weir({ nodes, token, fetch: counting, shareRequests: true }))
+    const app = backend({ generate: () => ReadableStream.from(chunks()) }, sharing(new Weir({ nodes, token, fetch: counting })))
     await app.fetch("", { method: "POST", body: `{"messages":[]}` })
     assert.equal((await until(() => app.ended)).state, "complete")
     assert.ok(madeAtFirstBatch < 10)

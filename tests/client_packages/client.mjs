@@ -9,7 +9,7 @@ import { RestartError, Weir } from "weir-client"
 import { listen } from "../kit/node/ports.mjs"
 import { until } from "../kit/node/waiting.mjs"
 import { FAULTS, isBulk, randomFaults, seeded, startProxy } from "./proxy.mjs"
-import { describe, jwt, newName, nodes, range, stored, test, token, weir } from "./support.mjs"
+import { describe, jwt, newName, nodes, range, sharing, stored, test, token, weir } from "./support.mjs"
 
 const TEXT = `Grüße 🌊 \u2028 \u0085 \r\n data: "x" \\ \ud800`
 /** For a client that must meet only the faults of its test. On a busy machine, the default timeout would be one more. */
@@ -402,8 +402,8 @@ await describe("the client", () => {
     assert.deepEqual(await stored(name), [2])
   })
 
-  for (const shareRequests of [true, false]) {
-    test(`an idle writer survives a full disk (shareRequests: ${shareRequests})`, async () => {
+  for (const shares of [true, false]) {
+    test(`an idle writer survives a full disk (shares requests: ${shares})`, async () => {
       let keepAlives = 0
       const problem = { type: "urn:weir:problem:storage-full" }
       const refusesOne = async (url, init) => {
@@ -414,7 +414,8 @@ await describe("the client", () => {
         return new Response(`${line}\n`, { headers: { "content-type": "application/x-ndjson" } })
       }
       const { name } = await created([], { writerTimeoutSeconds: 300 })
-      const writer = await new Weir({ nodes, token, fetch: refusesOne, shareRequests }).writer(name)
+      const client = new Weir({ nodes, token, fetch: refusesOne })
+      const writer = await (shares ? sharing(client) : client).writer(name)
       await until(() => keepAlives > 1 || writer.signal.aborted)
       await writer.close()
     })
@@ -440,7 +441,7 @@ await describe("the client", () => {
       let failures = 0
       const cdn = async (...request) => (failures-- > 0 ? new Response("<html></html>", { status }) : fetch(...request))
       const { name } = await created()
-      const writer = await new Weir({ nodes, token, fetch: cdn, shareRequests: true }).writer(name)
+      const writer = await sharing(new Weir({ nodes, token, fetch: cdn })).writer(name)
       failures = 4
       writer.append(1)
       await writer.close()
@@ -479,7 +480,7 @@ await describe("the client", () => {
 
   test("a writer with its own requests finds its stream missing", async () => {
     const name = newName()
-    const writer = await new Weir({ nodes, token, shareRequests: false }).writer(name, { create: {} })
+    const writer = await new Weir({ nodes, token, fetch }).writer(name, { create: {} })
     await weir.delete(name)
     await until(() => writer.signal.aborted)
     assert.equal(writer.signal.reason.type, "stream-not-found")

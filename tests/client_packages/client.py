@@ -350,7 +350,7 @@ next(suspended := tokens())
 def load_tests(loader, tests, _):
     tests.addTests(
         loader.loadTestsFromNames(
-            ["calls", "defaults", "events", "replies", "connections", "sender", "threads", "outages"]
+            ["calls", "credentials", "defaults", "events", "replies", "connections", "sender", "threads", "outages"]
         )
     )
     return tests

@@ -5,7 +5,7 @@ import { createServer } from "node:http"
 import { Weir } from "weir-client"
 import { listen } from "../kit/node/ports.mjs"
 import { until } from "../kit/node/waiting.mjs"
-import { describe, drainUnhurried, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
+import { describe, drainUnhurried, jwt, newName, nodes, range, sharing, stored, test, token, weir, withResolvers } from "./support.mjs"
 
 const { cases, outages, strangers } = JSON.parse(readFileSync("events.json"))
 const OPENING = "retry: 500\n\n"
@@ -53,7 +53,7 @@ function freezable({ onBody, ...options } = {}) {
     await thawed?.promise
     return weir.fetch(url, init)
   }
-  const client = new Weir({ nodes, token, timeoutMs: 600_000, shareRequests: true, fetch, ...options })
+  const client = sharing(new Weir({ nodes, token, timeoutMs: 600_000, fetch, ...options }))
   return { client, freeze: () => void (thawed = withResolvers()), thaw: () => thawed.resolve() }
 }
 
@@ -462,6 +462,17 @@ await describe("events", () => {
     const { client } = freezable({ onBody: (body) => String(body).includes("weir-keep-alive") && keptAlive.resolve() })
     const generate = model(() => keptAlive.promise, () => weir.delete(name))
     assert.equal(await write(name, generate, { ttlSeconds: 12, writerTimeoutSeconds: 6000 }, client), "interrupted")
+  })
+
+  test("a stop that Weir refuses does not end another user's reply in the same process", async () => {
+    const [name, refused] = [newName(), withResolvers()]
+    let current = token
+    const client = new Weir({ nodes, token: () => current })
+    const response = await client.replies.begin(name, model(() => refused.promise, 1), PATIENT)
+    current = jwt(600)
+    await assert.rejects(client.replies.stop(name), { type: "forbidden" })
+    refused.resolve()
+    assert.deepEqual(await dataSentBy(response), [1, { state: "complete" }])
   })
 
   test("a stop aborts the model's signal, and closes its generator", async () => {

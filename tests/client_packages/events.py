@@ -474,9 +474,9 @@ class Outages(EventCase):
         def expire():
             gateway.rule = lambda exchange: exchange.refuse(401, "login-needed")
 
-        tokens, finished = iter([UNHURRIED["token"], "\ufeffnew"]), []
+        tokens, finished = iter([UNHURRIED["token"]]), []
         gateway = self.enterContext(Gateway(NODES[0]))
-        client = Weir(gateway.url, **UNHURRIED | {"token": lambda: next(tokens)})
+        client = Weir(gateway.url, **UNHURRIED | {"token": lambda: next(tokens, "\ufeffnew")})
         self.begin(client, expire, 1, on_finish=finished.append)
         client.replies.drain()
         self.assertEqual(finished, [FinishedReply(events=[1], state="failed", is_stored=False)])

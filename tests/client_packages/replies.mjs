@@ -6,7 +6,7 @@ import { Weir } from "weir-client"
 import { INTERRUPTED, readReply, respond, resume, stop } from "weir-client/ai"
 import { until } from "../kit/node/waiting.mjs"
 import { application, asJson, script, textOf } from "./chat.mjs"
-import { describe, drainUnhurried, jwt, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
+import { describe, drainUnhurried, jwt, newName, nodes, range, sharing, stored, test, token, weir, withResolvers } from "./support.mjs"
 
 const { cases } = JSON.parse(readFileSync("replies.json"))
 const isVersion6 = JSON.parse(readFileSync("node_modules/ai/package.json")).version.startsWith("6.")
@@ -321,7 +321,7 @@ await describe("replies", () => {
     const name = newName()
     await weir.create(name, { messages: BEGUN })
     let reads = 0
-    const client = faulty((url) => (isLive(url) ? (reads++, hang()) : undefined), { shareRequests: true })
+    const client = sharing(faulty((url) => (isLive(url) ? (reads++, hang()) : undefined)))
     for (let count = 0; count < 3; count++) await resume(client, name, { onEnd() {} })
     assert.equal(await until(() => reads), 1)
   })

@@ -11,7 +11,7 @@ import { promisify } from "node:util"
 import { gzipSync } from "node:zlib"
 import { listen } from "../kit/node/ports.mjs"
 import { isBulk } from "./proxy.mjs"
-import { newName, nodes, stored, withResolvers } from "./support.mjs"
+import { jwt, newName, nodes, sharing, stored, weir, withResolvers } from "./support.mjs"
 
 const execute = promisify(execFile)
 const [runtime, ...flags] = process.argv.slice(2)
@@ -55,7 +55,7 @@ function useVirtualTime() {
 async function run(program, values, variables) {
   const file = `${randomUUID()}.mjs`
   const imports = `import assert from "node:assert/strict"; import { Weir } from "weir-client"`
-  writeFileSync(file, `${imports}; await (${program})({ Weir, useVirtualTime: ${useVirtualTime}, token: process.env.TOKEN, ...${JSON.stringify(values)} })`)
+  writeFileSync(file, `${imports}; await (${program})({ Weir, sharing: ${sharing}, useVirtualTime: ${useVirtualTime}, token: process.env.TOKEN, ...${JSON.stringify(values)} })`)
   const authority = `${CERTIFICATES}/ca.crt`
   await execute(runtime, [...flags, file], { timeout: 120_000, env: { ...process.env, NODE_EXTRA_CA_CERTS: authority, DENO_CERT: authority, ...variables } })
 }
@@ -126,7 +126,9 @@ describe("the requests", { concurrency: true }, () => {
     }
     const { url, requests } = await startStandIn()
     await run(program, { url })
-    assert.deepEqual(requests.map(({ url }) => url), ["/prefix/v1/stream/a%20%C3%BC", ...Array(4).fill("/prefix/v1/bulk")])
+    // A `fetch` that the writer was not opened with may add credentials.
+    const [own, bulk] = ["/prefix/v1/stream/a%20%C3%BC", "/prefix/v1/bulk"]
+    assert.deepEqual(requests.map(({ url }) => url), [own, own, bulk, own, bulk])
     if (!nodeVersion) return
     const usedFetch = () => requests.splice(0).map(({ headers }) => "sec-fetch-mode" in headers)
     assert.deepEqual(usedFetch(), [false, true, false, true, false])
@@ -239,6 +241,58 @@ describe("the requests", { concurrency: true }, () => {
   })
 })
 
+describe("credentials for each user", { concurrency: true }, () => {
+  /** Both users append in one turn, and only Alice may. */
+  async function program({ Weir, nodes, name, tokens, token, way }) {
+    const { AsyncLocalStorage } = await import("node:async_hooks")
+    const user = new AsyncLocalStorage()
+    const { fetch } = globalThis
+    const login = () => `Bearer ${user.getStore()}`
+    if (way === "fetch") globalThis.fetch = (url, init) => (init.headers.set("authorization", login()), fetch(url, init))
+    if (way === "dispatcher") {
+      // This creates the pool.
+      await fetch("data:,")
+      for (const key of [1, 2].map((version) => Symbol.for(`undici.globalDispatcher.${version}`))) {
+        const pool = globalThis[key]
+        globalThis[key] = { dispatch: (options, handler) => pool.dispatch({ ...options, headers: { ...options.headers, authorization: login() } }, handler) }
+      }
+    }
+    const weir = new Weir({ nodes, token: way === "function" ? () => user.getStore() : token, timeoutMs: 100_000 })
+    const writers = [await user.run(tokens[0], () => weir.writer(name)), await user.run(tokens[1], () => weir.writer(name))]
+    // Neither the order nor the context of a later call matters.
+    const results = await user.run(tokens[0], () => Promise.allSettled(writers.map((writer, index) => (writer.append(index), writer.release()))))
+    assert.deepEqual(results.map(({ reason }) => reason?.type), [undefined, "producer-forbidden"])
+    await assert.rejects(user.run(tokens[1], () => weir.append(name, [2])), { type: "producer-forbidden" })
+  }
+
+  const ways = [{ way: "function" }, { way: "fetch" }, { way: "fetch", token: null }, ...(nodeVersion ? [{ way: "dispatcher" }] : [])]
+  for (const way of ways) {
+    test(`no message is stored under another user's token: ${JSON.stringify(way)}`, async () => {
+      const name = newName()
+      await weir.create(name)
+      await run(program, { nodes, name, tokens: [jwt(600, "all:tests"), jwt(600)], ...way })
+      assert.deepEqual(await stored(name), [0])
+    })
+  }
+
+  test("writers share requests if a replaced fetch adds only a trace, and if a function gives them one token", async () => {
+    async function program({ Weir, url, header }) {
+      const { fetch } = globalThis
+      if (header) globalThis.fetch = (url, init) => (init.headers.set(header, "1"), fetch(url, init))
+      const weir = new Weir({ nodes: url, token: () => "same", timeoutMs: 100_000 })
+      const writers = await Promise.all(["a", "b"].map((name) => weir.writer(name, { create: {} })))
+      await Promise.all(writers.map((writer) => writer.close()))
+    }
+    const both = RESULT + RESULT.replace('"item":0', '"item":1')
+    // Deno does not show what a replaced `fetch` sends.
+    for (const [header, shares] of [[undefined, true], ["traceparent", !runtime.endsWith("deno")], ["x-user", false]]) {
+      const { url, requests } = await startStandIn((request, response) => isBulk(request) && response.writeHead(200, NDJSON).end(both))
+      await run(program, { url, header })
+      assert.deepEqual(requests.slice(2).map(isBulk), shares ? [true] : [false, false], header)
+    }
+  })
+})
+
 describe("the runtime", { concurrency: true }, () => {
   for (const scheme of ["http", "https"]) {
     test(`a writer and a follower leave silent connections: ${scheme}`, async () => {
@@ -261,7 +315,7 @@ describe("the runtime", { concurrency: true }, () => {
   }
 
   test("a round leaves when the previous one has ended, or has taken too long", async () => {
-    async function program({ Weir, useVirtualTime, nodes, NDJSON }) {
+    async function program({ Weir, sharing, useVirtualTime, nodes, NDJSON }) {
       const pass = useVirtualTime()
       const headers = { "content-type": "application/json", "stream-next-offset": "1", "stream-incarnation": "1" }
       const rounds = []
@@ -274,7 +328,7 @@ describe("the runtime", { concurrency: true }, () => {
         await new Promise((resolve) => ((respond = resolve), onRound?.()))
         return new Response(items.map((_, item) => `${JSON.stringify({ item, status: 200, headers })}\n`).join(""), { headers: NDJSON })
       }
-      const weir = new Weir({ nodes, fetch, shareRequests: true })
+      const weir = sharing(new Weir({ nodes, fetch }))
       const [a, b, c, d] = (globalThis.writers = await Promise.all([..."abcd"].map((name) => weir.writer(name, { create: {} }))))
       for (const turn of [[a, b], [c], [d]]) {
         for (const writer of turn) writer.append(1)
@@ -398,7 +452,7 @@ describe("the runtime", { concurrency: true }, () => {
   })
 
   test("a page's stop aborts the model with its next token, or within a second if it is silent", async () => {
-    async function program({ Weir, useVirtualTime, nodes, NDJSON }) {
+    async function program({ Weir, sharing, useVirtualTime, nodes, NDJSON }) {
       const { respond, stop, WeirChatTransport } = await import("weir-client/ai")
       const pass = useVirtualTime()
       const closed = new Set()
@@ -418,7 +472,7 @@ describe("the runtime", { concurrency: true }, () => {
         if (headers.has("stream-closed")) closed.add(stream)
         return new Response(null, { status: method === "PUT" ? 201 : result.status, headers: result.headers })
       }
-      const [writing, stopping] = [0, 1].map(() => new Weir({ nodes, fetch, shareRequests: true }))
+      const [writing, stopping] = [0, 1].map(() => sharing(new Weir({ nodes, fetch })))
       /** Returns how long a model runs on after a stop that follows this much silence. */
       async function msUntilAbort(name, silenceMs, speaks) {
         let model
@@ -446,9 +500,9 @@ describe("the runtime", { concurrency: true }, () => {
   })
 
   test("the checks of idle writers delay neither a message nor a keep-alive", async () => {
-    async function program({ Weir, useVirtualTime, nodes }) {
+    async function program({ Weir, sharing, useVirtualTime, nodes }) {
       const pass = useVirtualTime()
-      for (const shareRequests of [false, true]) {
+      for (const prepare of [(client) => client, sharing]) {
         const sent = { checks: 0, writes: 0 }
         async function fetch(url, { method }) {
           if (url.endsWith("/bulk")) throw new TypeError("Failed to fetch")
@@ -458,7 +512,7 @@ describe("the runtime", { concurrency: true }, () => {
           const headers = { "content-type": "application/json", "stream-next-offset": "1", "weir-writer-timeout": timeout }
           return new Response(null, { status: 201, headers })
         }
-        const weir = new Weir({ nodes: nodes[0], fetch, shareRequests })
+        const weir = prepare(new Weir({ nodes: nodes[0], fetch }))
         const writers = await Promise.all([...Array(400).keys(), "kept"].map((name) => weir.writer(`${name}`, { create: {} })))
         for (const { signal } of writers) signal.throwIfAborted()
         // The checks begin after 400 ms, and the keep-alive is due after 600 ms.
@@ -503,7 +557,7 @@ describe("the runtime", { concurrency: true }, () => {
   })
 
   test("a large bulk request of keep-alives leaves a frozen node within the writer timeout", async () => {
-    async function program({ Weir, useVirtualTime, nodes }) {
+    async function program({ Weir, sharing, useVirtualTime, nodes }) {
       const pass = useVirtualTime()
       const headers = { "content-type": "application/json", "stream-next-offset": "1", "weir-writer-timeout": "3" }
       const renewed = new Set()
@@ -515,7 +569,7 @@ describe("the runtime", { concurrency: true }, () => {
         const lines = items.map((_, item) => `${JSON.stringify({ item, status: 204 })}\n`)
         return new Response(lines.join(""), { headers: { "content-type": "application/x-ndjson" } })
       }
-      const weir = new Weir({ nodes, fetch, shareRequests: true })
+      const weir = sharing(new Weir({ nodes, fetch }))
       // Their keep-alives take over 100 kB, for whose upload another request would get over 2 s.
       const names = Array.from({ length: 400 }, (_, index) => `${index}`.padEnd(200, "x"))
       const writers = await Promise.all(names.map((name) => weir.writer(name, { create: {} })))

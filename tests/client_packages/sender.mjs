@@ -5,13 +5,13 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { Weir } from "weir-client"
 import { until } from "../kit/node/waiting.mjs"
 import { isBulk } from "./proxy.mjs"
-import { describe, jwt, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
+import { describe, jwt, newName, nodes, range, sharing, stored, test, token, weir, withResolvers } from "./support.mjs"
 
 /** Longer than any test, so that nothing passes because a timer has run out. */
 const NEVER_MS = 3_600_000
 
 /** A client that records its writes. `intercept` may respond in place of the node. */
-function observed(intercept = () => {}, options = {}) {
+function observed(intercept = () => {}, { shares = true, ...options } = {}) {
   const [bulks, singles] = [[], []]
   async function observe(url, init) {
     const items = isBulk({ url }) ? JSON.parse(init.body) : undefined
@@ -20,7 +20,8 @@ function observed(intercept = () => {}, options = {}) {
     const pass = () => fetch(url, init)
     return (await intercept({ url, init, items, pass })) ?? pass()
   }
-  return { client: new Weir({ nodes, token, fetch: observe, shareRequests: true, timeoutMs: NEVER_MS, ...options }), bulks, singles }
+  const client = new Weir({ nodes, token, fetch: observe, timeoutMs: NEVER_MS, ...options })
+  return { client: shares ? sharing(client) : client, bulks, singles }
 }
 
 function open(client, count, create = {}) {
@@ -297,12 +298,16 @@ await describe("the sender", () => {
     await writer.close()
   })
 
-  test("a refused token is renewed once for all writers", async () => {
-    let tokens = 0
-    const expires = ({ items, init }) => void (items && tokens === 1 && init.headers.set("authorization", `Bearer ${jwt(-10)}`))
-    const { client, singles } = observed(expires, { token: () => (tokens++, token) })
-    await writeAll(await open(client, 3), 1)
-    assert.deepEqual([tokens, singles], [2, []])
+  test("each writer renews a refused token in the context that has opened it, and then shares requests again", async () => {
+    const user = new AsyncLocalStorage()
+    const users = []
+    const expires = ({ items, init }) => void (items && users.length === 3 && init.headers.set("authorization", `Bearer ${jwt(-10)}`))
+    const { client, bulks, singles } = observed(expires, { token: () => (users.push(user.getStore()), token) })
+    const writers = (await Promise.all(range(3).map((n) => user.run(n, open, client, 1)))).flat()
+    await user.run("other", writeAll, writers, 1)
+    bulks.length = 0
+    await writeAll(writers, 2)
+    assert.deepEqual([users, bulks[0].length, singles], [[0, 1, 2, 0, 1, 2], 3, []])
   })
 
   for (const [what, respond] of Object.entries(WITHOUT_ROUTE)) {
@@ -341,8 +346,8 @@ await describe("the sender", () => {
     await assertStored(writers, [1, 2])
   })
 
-  for (const shareRequests of [true, false]) {
-    test(`single appends have a bounded rate, and do not wait for each other (shareRequests: ${shareRequests})`, async () => {
+  for (const shares of [true, false]) {
+    test(`single appends have a bounded rate, and do not wait for each other (shares requests: ${shares})`, async () => {
       const { promise: released, resolve: release } = withResolvers()
       async function holdsAppends({ items, init }) {
         if (items) return WITHOUT_ROUTE["a rewritten path"]()
@@ -350,7 +355,7 @@ await describe("the sender", () => {
         if (init.method === "POST") await released
         return acceptAll({ init })
       }
-      const { client, singles } = observed(holdsAppends, { shareRequests })
+      const { client, singles } = observed(holdsAppends, { shares })
       const writers = await open(client, 500)
       const began = performance.now()
       await writeAll(writers, 1)

@@ -16,6 +16,12 @@ export function jwt(seconds, grant = "read:tests") {
   return `${text}.${createHmac("sha256", process.env.JWT_SECRET).update(text).digest("base64url")}`
 }
 
+/** Lets the writers of a client share requests although it has a custom `fetch`, with which a test watches them or causes faults. */
+export function sharing(client) {
+  Object.assign(client.connection, { hasOneIdentity: true, watchWire: () => () => true })
+  return client
+}
+
 /** Node.js 20 lacks `Promise.withResolvers`. */
 export function withResolvers() {
   const resolvers = {}

@@ -191,12 +191,12 @@ class Threads(UnhurriedCase):
 
     def test_token_is_renewed_on_the_loop_that_opened_the_writer(self):
         def expire(exchange):
-            if exchange.items and len(loops) == 1:
+            if exchange.items and len(loops) == 2:
                 exchange.refuse(401, "login-needed")
 
         async def token():
             loops.append(asyncio.get_running_loop())
-            if len(loops) == 2:
+            if len(loops) == 3:
                 # The end of a loop does this, and it must cost only one attempt.
                 raise asyncio.CancelledError
             return TOKEN
@@ -206,7 +206,7 @@ class Threads(UnhurriedCase):
             async with client, await client.writer(new_name(), create={}) as writer:
                 await asyncio.to_thread(asyncio.run, client.writer(new_name(), create={}))
                 writer.append(1)
-            self.assertEqual(loops, [asyncio.get_running_loop()] * 3)
+            self.assertEqual([loop is asyncio.get_running_loop() for loop in loops], [True, False, True, True])
 
         loops = []
         with Gateway(NODES[0], expire) as gateway:

@@ -123,7 +123,7 @@ class AsyncWeir:
 
     async def _signed_path(self, name: str, seconds: float) -> str:
         path = streams.stream_path(name)
-        token = await self._connection.token.get()
+        token = await self._connection.credential().get()
         return f"{path}?link={sign_link(token, name, seconds)}" if token else path
 
     async def verify_webhook(

@@ -1,8 +1,10 @@
 """Sends a request to one node after the other, until it has a response."""
 
 import asyncio
+import copy
 import logging
 import math
+import re
 import ssl
 import time
 from collections.abc import Mapping, Sequence
@@ -37,6 +39,11 @@ LONG_POLL_SECONDS = 60
 TIMEOUTS_PER_DOUBLING = 3
 STORE_INTERVAL_SECONDS = 0.1
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
+# Those of tracers, and those that httpx adds itself. Any other may name a user to a gateway.
+ANONYMOUS_HEADER = re.compile(
+    r"(accept|content|x-b3|x-datadog)-.*|accept|connection|host|user-agent|"
+    r"b3|baggage|newrelic|sentry-trace|traceparent|tracestate|x-amzn-trace-id|x-cloud-trace-context|x-request-id"
+)
 
 # Parsing it for each request would be a large part of the cost.
 bulk_url = lru_cache(httpx.URL)
@@ -48,7 +55,7 @@ Options = TypeVar("Options", bound=Mapping[str, object])
 
 class ConnectionOptions(TypedDict, total=False):
     token: Secret
-    """A token or a JWT. A function is called for the first request, again after 401, and again if it raises."""
+    """A token or a JWT. A function is called for each request, writer and live reader, in its context, and again after 401."""
     timeout: float
     """How many seconds a node may be silent before the next one is tried. 5 by default."""
     retry_for: float
@@ -135,7 +142,9 @@ class Connection:
     def __init__(self, nodes: str | Sequence[str], options: ConnectionOptions) -> None:
         options = checked(options, ConnectionOptions)
         self.nodes = Nodes(nodes)
-        self.token = Credential(options.get("token"))
+        self._token = Credential(options.get("token"))
+        self._has_fixed_token = not callable(options.get("token"))
+        self._is_for_one_caller = False
         self._timeout = options.get("timeout", 5)
         self.retry_for = options.get("retry_for", 60)
         # Weir sends at most one heartbeat per second.
@@ -146,6 +155,29 @@ class Connection:
         self.store_interval = interval("store_interval", store_interval)
         self.slowdown = Slowdown()
         self._http = PoolingClient(options.get("ssl_context", True))
+        if not self._has_fixed_token:
+            self._http.refuse_cookies()
+
+    def for_caller(self) -> "Connection":
+        """The same connection, all of whose requests have the token of the current caller."""
+        own = copy.copy(self)
+        own._token = self.credential()
+        own._is_for_one_caller = True
+        return own
+
+    def credential(self) -> Credential:
+        """The token for one call."""
+        return self._token if self._is_for_one_caller else self._token.for_caller()
+
+    @property
+    def may_share(self) -> bool:
+        """Whether its token is the only credential of a request, so that those with the same token may be combined."""
+        return not self._http.adds_credentials
+
+    @property
+    def has_one_identity(self) -> bool:
+        """Whether all callers have the same credentials, as far as it has seen. Only then may one act for another."""
+        return self._has_fixed_token and self.may_share
 
     async def close(self) -> None:
         await self._http.aclose()
@@ -160,11 +192,13 @@ class Connection:
     async def call(self, call: Call) -> httpx.Response:
         """Returns only a success."""
         headers = httpx.Headers(defined(call.headers))
+        credential = Credential(None) if "authorization" in headers else call.link or self.credential()
         if needs_incarnation(call.method, headers, bool(call.body)):
-            headers.update(defined({"stream-incarnation": await self._incarnation(call.path, headers)}))
+            headers.update(defined({"stream-incarnation": await self._incarnation(call.path, headers, credential)}))
             call = replace(call, headers=headers)
-        may_repeat = is_repeatable(call.method, headers, bool(call.body))
-        credential = Credential(None) if "authorization" in headers else call.link or self.token
+        return await self._repeat(call, credential, is_repeatable(call.method, headers, bool(call.body)))
+
+    async def _repeat(self, call: Call, credential: Credential, may_repeat: bool) -> httpx.Response:
         progress = Progress(credential, time.monotonic() + self.retry_for, may_repeat)
         while True:
             node = self.nodes.choose(progress.detour)
@@ -203,10 +237,11 @@ class Connection:
         log.info("repeating a request: %s", error)
         return pause
 
-    async def _incarnation(self, path: str, headers: httpx.Headers) -> str | None:
+    async def _incarnation(self, path: str, headers: httpx.Headers, credential: Credential) -> str | None:
         """If the HEAD is refused, the write goes without, and gets its own response."""
+        head = Call("HEAD", path, headers={"authorization": headers.get("authorization")})
         try:
-            response = await self.call(Call("HEAD", path, headers={"authorization": headers.get("authorization")}))
+            response = await self._repeat(head, credential, may_repeat=True)
         except WeirError as error:
             if not error.status or is_worth_repeating(error.status, error.type):
                 raise
@@ -275,8 +310,15 @@ class Connection:
             silence += LONG_POLL_SECONDS
         timeout = httpx.Timeout(silence, connect=connect)
         request = self._http.build_request(call.method, url, headers=headers, content=call.body, timeout=timeout)
+        cookie = request.headers.get("cookie") if self._http.cookies else None
+        expected = credentials_in(httpx.Headers(defined({"cookie": cookie}) | headers))
         with logged_at_debug():
-            return await self._http.send(request, stream=True)
+            response = await self._http.send(request, stream=True)
+        # The application may have patched httpx, to add the credentials of the current user.
+        if response.request.url != url or credentials_in(response.request.headers) != expected:
+            self._http.adds_credentials = True
+            self._http.refuse_cookies()
+        return response
 
     def _url(self, node: str, call: Call, secret: str | None) -> httpx.URL:
         url = httpx.URL(node + call.path)
@@ -287,6 +329,10 @@ class Connection:
         if secret and call.link:
             url = url.copy_set_param("link", httpx.URL(secret).params.get("link", secret))
         return url
+
+
+def credentials_in(headers: httpx.Headers) -> dict[str, str]:
+    return {name: value for name, value in headers.items() if not ANONYMOUS_HEADER.fullmatch(name)}
 
 
 def describe(node: str, call: Call) -> str:

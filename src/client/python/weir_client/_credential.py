@@ -1,10 +1,10 @@
-"""Keeps a token or a link until it is refused."""
+"""Keeps the token or the link of one call or writer until it is refused."""
 
 import asyncio
 import contextvars
 import inspect
 from collections import defaultdict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable
 from typing import TypeVar
 
 from ._runner import background_loop, call_for_future, is_background, run_on
@@ -49,6 +49,19 @@ class Credential:
         self._renewing: dict[asyncio.AbstractEventLoop, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._calls: dict[asyncio.AbstractEventLoop, asyncio.Semaphore] = {}
 
+    def for_caller(self) -> "Credential":
+        """A function may return the token of the current user, so no other caller may get its result."""
+        if not callable(self._secret):
+            return self
+        own = Credential(self._secret)
+        own._calls = self._calls
+        return own
+
+    @property
+    def identity(self) -> Hashable:
+        """It is equal for two credentials only if their next requests would have the same secret."""
+        return self._value if self._is_current else self
+
     async def get(self, timeout: float | None = None) -> str | None:
         if not self._is_current and callable(self._secret):
             caller = calling_loop()
@@ -80,5 +93,5 @@ class Credential:
     def discard(self, refused: str | None) -> bool:
         """Drops a value, unless a concurrent request has replaced it. Returns whether there can be another."""
         if refused == (self._value.strip() if self._value else None):
-            self._is_current = False
+            self._is_current = not callable(self._secret)
         return callable(self._secret)

@@ -77,8 +77,9 @@ class Delivery:
         return True
 
     async def send_bulk(self, node: str, items: list[Item], call: Call) -> None:
+        """All items have the same token."""
         timeouts = max((item.progress.timeouts for item in items if item.progress), default=0)
-        request = Progress(self._connection.token, timeouts=timeouts)
+        request = Progress(items[0].outbox.connection.credential(), timeouts=timeouts)
         pending = dict(enumerate(items))
         try:
             response = await self._open(node, call, request)
@@ -101,8 +102,9 @@ class Delivery:
     async def probe(self, node: str, item: Item) -> None:
         """Tries the route with a check of the item's stream, so that no message has to wait for the outcome."""
         [(_, call)] = bulk.pack([Item(item.outbox, "check", item.began)])
+        request = Progress(item.outbox.connection.credential())
         with contextlib.suppress(WeirError, httpx.RequestError):
-            async with contextlib.aclosing(await self._open(node, call, Progress(self._connection.token))) as response:
+            async with contextlib.aclosing(await self._open(node, call, request)) as response:
                 async for _ in response.aiter_bytes():
                     pass
             self.routes[node].note_success()
@@ -186,7 +188,7 @@ class Delivery:
     def _progress(self, item: Item) -> Progress:
         if item.progress is None:
             deadline = item.began + self._connection.retry_for
-            item.progress = Progress(self._connection.token, deadline, detour=item.outbox.detour)
+            item.progress = Progress(item.outbox.connection.credential(), deadline, detour=item.outbox.detour)
         return item.progress
 
 

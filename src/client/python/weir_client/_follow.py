@@ -109,6 +109,7 @@ async def follow(
     connection: Connection, name: str, options: FollowOptions, retry_for: float = math.inf
 ) -> AsyncGenerator[Batch, None]:
     """Raises `unavailable` once its connections have brought nothing for about `retry_for` seconds."""
+    connection = connection.for_caller()
     link = Credential(options["link"]) if options.get("link") else None
     start: ReadOptions = options
     was_up_to_date = False

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
-from ._connection import log, warn_once
+from ._connection import Connection, log, warn_once
 from ._errors import MISSING, WeirError, closed_error, is_transient
 from ._items import Item, Producer
 from ._messages import Encoder, join
@@ -74,7 +74,9 @@ class Outbox:
     which such an exception could leave held.
     """
 
-    def __init__(self, sender: "Sender", producer: Producer, error_message: object) -> None:
+    def __init__(self, sender: "Sender", connection: Connection, producer: Producer, error_message: object) -> None:
+        # It has the token of the call that opens the writer.
+        self.connection = connection
         self.producer = producer
         self._encoder = Encoder(producer.format)
         self._error_body: bytes | None = None
@@ -439,7 +441,7 @@ class Outbox:
             producer = self.producer
             last = join(producer.format, [body])
             try:
-                await append_body(self._sender.connection, producer.name, last, producer.close_options())
+                await append_body(self.connection, producer.name, last, producer.close_options())
             except WeirError:
                 # The first error is the one to report.
                 self._warn_if_left_open()

@@ -33,9 +33,11 @@ AnyPool = TypeVar("AnyPool", bound=Closable)
 
 
 class Cookies(httpx.Cookies):
+    is_in_use = True
+
     def extract_cookies(self, response: httpx.Response) -> None:
         # It is slow even if there is none. A load balancer may set one.
-        if "set-cookie" in response.headers:
+        if self.is_in_use and "set-cookie" in response.headers:
             super().extract_cookies(response)
 
 
@@ -46,10 +48,17 @@ class PoolingClient(httpx.AsyncClient):
         # All connections share one context, as loading the certificates is slow.
         self._context = httpx.create_ssl_context(verify=verify)
         super().__init__(verify=self._context)
-        self._cookies = Cookies()
+        self._cookies: Cookies = Cookies()
+        # Set once a request has left with other credentials than it was given.
+        self.adds_credentials = False
         # Firewalls refuse a request without these.
         self._usual_headers = {name: self.headers[name] for name in ["accept", "user-agent"]}
         self._direct_pools = ByLoop[DirectPool]()
+
+    def refuse_cookies(self) -> None:
+        """A gateway's cookie may stand for the login of the one user whose request has got it."""
+        self._cookies.is_in_use = False
+        self._cookies.clear()
 
     def is_direct(self, url: httpx.URL) -> bool:
         """Whether no proxy variable applies."""

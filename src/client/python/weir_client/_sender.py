@@ -44,7 +44,7 @@ class Sender:
         """`interval` is the least time between two rounds."""
         self.loop = loop
         self._least_interval = interval
-        self.connection = connection
+        self._connection = connection
         self._delivery = Delivery(connection, self._repeat)
         self._outboxes: list[Outbox] = []
         # These do not wait for the interval.
@@ -159,7 +159,7 @@ class Sender:
         self._advance()
 
     def _interval(self) -> float:
-        return max(self._least_interval, self.connection.slowdown.seconds())
+        return max(self._least_interval, self._connection.slowdown.seconds())
 
     def _next_round_at(self) -> float:
         free_at = self._rounds.free_at()
@@ -178,7 +178,7 @@ class Sender:
         round_ = self._last_round = Round(now)
         if is_full:
             self._interval_began = now
-        if self._delivery.routes[self.connection.nodes.current].works:
+        if self._connection.may_share and self._delivery.routes[self._connection.nodes.current].works:
             first_attempts = [self._urgent, self._fresh, self._checks] if is_full else [self._urgent]
             self._send_together(first_attempts, now, round_)
             # Behind a proxy that buffers responses, they would hold up the fresh items.
@@ -191,17 +191,17 @@ class Sender:
 
     def _send_together(self, queues: list[Queue], now: float, round_: Round | None) -> None:
         """The bulk requests become part of the round."""
-        by_node = defaultdict(list)
+        by_node_and_token = defaultdict(list)
         for queue in queues:
             for item in drain(queue, now):
-                node = self.connection.nodes.choose(item.outbox.detour)
+                node = self._connection.nodes.choose(item.outbox.detour)
                 if len(item.body) > MAX_ITEM_BYTES:
                     self._start(self._send_single(item), [item])
                 elif self._delivery.routes[node].works:
-                    by_node[node].append(item)
+                    by_node_and_token[node, item.outbox.connection.credential().identity].append(item)
                 else:
                     self._singles.append(item)
-        for node, small in by_node.items():
+        for (node, _), small in by_node_and_token.items():
             for items, call in bulk.pack(small):
                 self._start(self._delivery.send_bulk(node, items, call), items, round_)
                 if round_ and any(item.kind != "check" for item in items):
@@ -216,7 +216,7 @@ class Sender:
                 self._start(self._send_single(item), [item], round_)
 
     async def _send_single(self, item: Item) -> None:
-        node = self.connection.nodes.choose(item.outbox.detour)
+        node = self._connection.nodes.choose(item.outbox.detour)
         # Only a success shows that a probe is worth it. So an outage does not lengthen the pause between probes.
         if await self._delivery.send_single(node, item) and self._delivery.routes[node].begin_probe():
             self._start(self._delivery.probe(node, item), [])

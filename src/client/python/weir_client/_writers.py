@@ -28,14 +28,15 @@ class Writers:
         options = checked(options, WriterOptions)
         sender = self._sender(interval)
         loop = asyncio.get_running_loop()
+        connection = self._connection.for_caller()
 
         # The writer timeout runs from the create on, and the application's loop may be blocked when the response arrives.
         async def open_in_background() -> AsyncWriter:
             writer_loop.set(loop)
             async with paced():
-                stream = await open_stream(self._connection, name, options)
+                stream = await open_stream(connection, name, options)
             producer = Producer(name, stream, options.get("expected_offset"), options.get("fence"))
-            outbox = Outbox(sender, producer, options.get("error_message"))
+            outbox = Outbox(sender, connection, producer, options.get("error_message"))
             sender.add(outbox)
             # If the caller is cancelled meanwhile, the writer is dropped, which ends it.
             return AsyncWriter(outbox, loop)

@@ -10,6 +10,7 @@ import { Progress } from "./repeat.ts"
 import { dispatcherOfFetch, withoutHttp2, withoutRedirects, type Dispatcher } from "./runtime.ts"
 import { Throttle } from "./throttle.ts"
 import { abortable, backoffMs, sleep, Watchdog } from "./time.ts"
+import { collectRequests, haveOnlyToken } from "./wire.ts"
 
 /** `fetch` shows no progress of an upload, so a body gets the time that it takes at this rate. */
 const UPLOAD_BYTES_PER_MS = 50
@@ -25,7 +26,7 @@ const PROTOCOL_HEADER = /^(stream|producer|weir)-/
 export interface ConnectionOptions {
   /** The URLs of the nodes, or that of a load balancer. */
   nodes: string | readonly string[]
-  /** A token or a JWT. A function is called for the first request, and again after 401. */
+  /** A token or a JWT. A function is called for each request, writer and live reader, in its async context, and again after 401. */
   token?: Secret
   /** How long a node may be silent before the next one is tried. 5 s by default. */
   timeoutMs?: number
@@ -37,13 +38,8 @@ export interface ConnectionOptions {
   storeIntervalMs?: number
   /** Called for each attempt that fails and is repeated. */
   onRetry?: (retry: Retry) => void
-  /** Replaces the global `fetch`, for example to add a client certificate. */
+  /** Replaces the global `fetch`. It may choose credentials by the URL or the async context, so writers then share no requests. */
   fetch?: typeof fetch
-  /**
-   * Whether writers share bulk requests, which is far cheaper. Otherwise each sends its own, to its stream's URL and in its own
-   * async context. True by default, except with a custom `fetch`, which may choose credentials by either.
-   */
-  shareRequests?: boolean
 }
 
 export interface Retry {
@@ -58,6 +54,8 @@ export interface Call {
   headers?: Record<string, string>
   body?: string | Uint8Array<ArrayBuffer>
   signal?: AbortSignal
+  /** The token of the writer or live reader that it belongs to. */
+  credential?: Credential
   /** Sent instead of the token. */
   link?: Credential
   /** Returns the body of a success as it arrives. Otherwise it arrives first, so that a broken one is repeated. */
@@ -69,6 +67,9 @@ export interface Call {
   /** Further options of `fetch`. */
   init?: RequestInit
 }
+
+/** Sends a call with the token of its caller, and returns only a success. */
+export type Calls = Pick<Connection, "call">
 
 /** How one attempt ended. Without a response there is an error, unless the call's receiver has taken the response. */
 export interface Outcome {
@@ -96,16 +97,17 @@ export interface Target {
 
 export class Connection {
   readonly nodes: Nodes
-  readonly token: Credential
   readonly hasToken: boolean
+  /** Whether all callers have the same credentials, as far as it has seen. Only then may one act for another. */
+  hasOneIdentity: boolean
   readonly retryForMs: number
   readonly sendIntervalMs: number
   readonly storeIntervalMs: number
-  readonly shareRequests: boolean
   readonly writePacer = new Pacer()
   /** Checks have their own, so that no number of idle writers takes a turn from a batch or a keep-alive. */
   readonly checkPacer = new Pacer()
   readonly throttle = new Throttle()
+  readonly #fixedToken: Credential | undefined
   readonly #timeoutMs: number
   readonly #options: ConnectionOptions
   /** By stream and producer: its first append, while that is in flight. */
@@ -115,11 +117,11 @@ export class Connection {
 
   constructor(options: ConnectionOptions) {
     this.nodes = new Nodes(options.nodes)
-    this.token = new Credential(options.token)
+    this.#fixedToken = typeof options.token === "function" ? undefined : new Credential(options.token)
+    this.hasOneIdentity = this.#fixedToken !== undefined && !options.fetch
     this.hasToken = Boolean(options.token)
     this.sendIntervalMs = options.sendIntervalMs ?? 0
     this.storeIntervalMs = options.storeIntervalMs ?? Math.max(STORE_INTERVAL_MS, this.sendIntervalMs)
-    this.shareRequests = options.shareRequests ?? !options.fetch
     this.#timeoutMs = options.timeoutMs ?? 5000
     this.retryForMs = options.retryForMs ?? 60_000
     this.#options = options
@@ -129,6 +131,20 @@ export class Connection {
     for (const name of ["sendIntervalMs", "storeIntervalMs"] as const) {
       if (!(this[name] >= 0 && this[name] < 1e8)) throw new RangeError(`${name} must be 0 or more, and finite`)
     }
+  }
+
+  /** The token for one call or writer. A function may return that of the current user, so no other caller may get its result. */
+  credential(): Credential {
+    return this.#fixedToken ?? new Credential(this.#options.token)
+  }
+
+  /** The result ends the watch, and returns whether the requests to a stream's path have had no credentials but this token. */
+  watchWire(path: string, credential: Credential): () => boolean {
+    // It may also choose a client certificate, which no header shows.
+    if (this.#options.fetch) return () => false
+    const collected = collectRequests(path)
+    const urls = this.nodes.all.map((node) => node + path)
+    return () => haveOnlyToken(collected(), urls, credential.value)
   }
 
   /** Returns only a success. */
@@ -153,6 +169,7 @@ export class Connection {
   async #sendToIncarnation(call: Call): Promise<Outcome> {
     const { method, headers = {}, body } = call
     if (!needsIncarnation(method, headers, Boolean(body?.length))) return this.#repeat(call)
+    call = { ...call, credential: call.credential ?? this.credential() }
     const login = defined({ authorization: headers.authorization })
     const head = await this.#repeat({ ...call, method: "HEAD", headers: login, body: undefined })
     if (!head.response || isWorthRepeating(head.response.status, head.error?.type)) return head
@@ -163,7 +180,7 @@ export class Connection {
 
   async #repeat(call: Call): Promise<Outcome> {
     const mayRepeat = isRepeatable(call.method, call.headers ?? {}, Boolean(call.body?.length))
-    const credential = call.headers?.authorization ? new Credential(undefined) : (call.link ?? this.token)
+    const credential = call.headers?.authorization ? new Credential(undefined) : (call.link ?? call.credential ?? this.credential())
     const progress = new Progress()
     const { detour } = progress
     for (;;) {
@@ -183,7 +200,7 @@ export class Connection {
     }
   }
 
-  target(node: string, credential = this.token): Target {
+  target(node: string, credential: Credential): Target {
     return { node, sentAt: performance.now(), credential, secret: credential.get() }
   }
 
@@ -240,8 +257,7 @@ export class Connection {
     const watchdog = new Watchdog(call.signal)
     let value: string | undefined
     try {
-      value = await (secret === credential.resolved ? secret : watchdog.limit(2 * Math.max(timeoutMs, this.#timeoutMs), secret))
-      credential.resolved = secret
+      value = await (credential.isResolved(secret) ? secret : watchdog.limit(2 * Math.max(timeoutMs, this.#timeoutMs), secret))
       call.signal?.throwIfAborted()
     } catch (cause) {
       watchdog.end()

@@ -1,6 +1,7 @@
 // Makes one attempt at the sender's jobs, in a bulk request or singly, and decides what becomes of each.
 import { bulkCall, errorOfResult, errorWithoutResult, MAX_ITEMS, MAX_REQUEST_SIZE, singleCall } from "./bulk.ts"
 import type { Item, Line, Result, Template } from "./bulk.ts"
+import type { Caller } from "./caller.ts"
 import type { Connection, Outcome, Target } from "./connection.ts"
 import { isProblem, type WeirError } from "./errors.ts"
 import type { Detour } from "./nodes.ts"
@@ -9,6 +10,7 @@ import type { Routes } from "./routes.ts"
 
 /** A writer's side of a job. */
 export interface Source {
+  caller: Caller
   /** How long a node may be silent at most. */
   timeoutMs: number
   /** All jobs of a writer share it, so that they go to a node that reaches its group. */
@@ -39,21 +41,26 @@ export class Job {
 interface Entry {
   job: Job
   template: Template
+  /** Its own writer's promise of the request's token, which a 401 discards. */
+  secret: Target["secret"]
 }
 
-/** The content of one bulk request. */
+/** The content of one bulk request. All its jobs have the same token. */
 export class Bulk {
   readonly items: string[] = []
   /** By the index of their item. Each is cleared once it has a result. */
   readonly entries: (Entry | undefined)[] = []
   readonly progress = new Progress()
+  /** That of its first job. */
+  readonly caller: Caller
   readonly node: string
   readonly timeoutMs: number
   readonly isRepeated: boolean
   hasReachedRoute = false
   #size = 0
 
-  constructor(node: string, timeoutMs: number, isRepeated: boolean) {
+  constructor(caller: Caller, node: string, timeoutMs: number, isRepeated: boolean) {
+    this.caller = caller
     this.node = node
     this.timeoutMs = timeoutMs
     this.isRepeated = isRepeated
@@ -64,7 +71,9 @@ export class Bulk {
   }
 
   add(job: Job, template: Template, item: string): void {
-    this.entries.push({ job, template })
+    const { caller } = job.source
+    const { credential } = caller
+    this.entries.push({ job, template, secret: credential.isReady ? credential.get() : caller.run(() => credential.get()) })
     this.items.push(item)
     this.#size += item.length
   }
@@ -94,25 +103,33 @@ export class Delivery {
     return this.#routes.of(node).state !== "missing"
   }
 
-  async sendSingle(job: Job): Promise<void> {
+  sendSingle(job: Job): Promise<void> {
+    return job.source.caller.run(() => this.#sendSingle(job))
+  }
+
+  sendBulk(bulk: Bulk): Promise<void> {
+    return bulk.caller.run(() => this.#sendBulk(bulk))
+  }
+
+  async #sendSingle(job: Job): Promise<void> {
     const { source, progress } = job
     const item = source.item()
     if (!item) return
-    const target = this.#connection.target(this.#connection.nodes.choose(source.detour))
+    const target = this.#connection.target(this.#connection.nodes.choose(source.detour), source.caller.credential)
     const timeoutMs = this.#connection.timeoutMs(progress, source.timeoutMs)
     try {
       const { response, error } = await this.#connection.attempt(target, singleCall(item), progress, timeoutMs)
       if (error) return this.#repeatOrFail(job, target, error)
       const { status, headers } = response as Response
       this.#succeed(job, target, { status, headers: Object.fromEntries(headers) })
-      void this.#routes.of(target.node).probe(this.#connection, target.node, item.template.stream)
+      void this.#routes.of(target.node).probe(this.#connection, target, item.template.stream)
     } catch (error) {
       source.onFailure(error)
     }
   }
 
-  async sendBulk(bulk: Bulk): Promise<void> {
-    const target = this.#connection.target(bulk.node)
+  async #sendBulk(bulk: Bulk): Promise<void> {
+    const target = this.#connection.target(bulk.node, bulk.caller.credential)
     const route = this.#routes.of(target.node)
     const wasWorking = route.state === "working"
     const onRoute = () => {
@@ -138,7 +155,7 @@ export class Delivery {
     const { job, template } = entry
     try {
       if (line.status < 300) this.#succeed(job, target, line)
-      else this.#repeatOrFail(job, target, errorOfResult(line, template, target.node, job.progress))
+      else this.#repeatOrFail(job, targetOf(entry, target), errorOfResult(line, template, target.node, job.progress))
     } catch (error) {
       job.source.onFailure(error)
     }
@@ -147,8 +164,9 @@ export class Delivery {
   /** A refusal of the whole request says nothing about its items. Unless a new token may help, single requests decide. */
   #handleRefusal(bulk: Bulk, target: Target, error: WeirError | undefined): void {
     const isTokenRefused = error?.status === 401 && isProblem(error.headers)
-    for (const { job } of bulk.unanswered()) {
-      job.isSingle = !isTokenRefused || this.#connection.pauseAfter(error, target, job.progress) === undefined
+    for (const entry of bulk.unanswered()) {
+      const { job } = entry
+      job.isSingle = !isTokenRefused || this.#connection.pauseAfter(error, targetOf(entry, target), job.progress) === undefined
       if (job.isSingle) this.#routes.of(target.node).state = "missing"
       this.#repeat(job, 0)
     }
@@ -185,6 +203,10 @@ export class Delivery {
     if (pauseMs === undefined) job.source.onFailure(error)
     else this.#repeat(job, pauseMs)
   }
+}
+
+function targetOf({ job, secret }: Entry, request: Target): Target {
+  return { ...request, credential: job.source.caller.credential, secret }
 }
 
 /** Whether a bulk request got a final response that has no results. */

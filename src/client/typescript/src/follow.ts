@@ -1,5 +1,5 @@
 // A live read that goes on over any number of connections.
-import type { Connection } from "./connection.ts"
+import type { Call, Connection } from "./connection.ts"
 import { Credential, type Secret } from "./credential.ts"
 import { isMissing, isTransient, RestartError, WeirError, type RestartReason } from "./errors.ts"
 import { formatOf, fromBase64, type Format } from "./messages.ts"
@@ -80,7 +80,7 @@ export async function* follow<T>(
   retryForMs = Infinity,
 ): AsyncGenerator<Batch<T>, void, undefined> {
   const { signal, tail } = options
-  const link = options.link === undefined ? undefined : new Credential(options.link)
+  const login = options.link === undefined ? { credential: connection.credential() } : { link: new Credential(options.link) }
   let start: Start = { offset: options.offset || "-1", incarnation: options.incarnation || undefined, tail }
   let wasUpToDate = false
   let failures = 0
@@ -96,7 +96,7 @@ export async function* follow<T>(
     let pauseMs = 0
     let cause: WeirError | undefined
     try {
-      for await (const batch of readLive<T>(connection, name, start, link, attempt.signal)) {
+      for await (const batch of readLive<T>(connection, name, start, login, attempt.signal)) {
         signal?.throwIfAborted()
         failingSince = undefined
         start = { offset: batch.offset, incarnation: batch.incarnation }
@@ -145,12 +145,12 @@ async function* readLive<T>(
   connection: Connection,
   name: string,
   { offset, incarnation, tail }: Start,
-  link: Credential | undefined,
+  login: Pick<Call, "credential" | "link">,
   signal: AbortSignal,
 ): AsyncGenerator<Batch<T>> {
   const path = streamPath(name, { offset: offsetParameter(offset), tail, live: "sse" })
   const headers = defined({ "stream-incarnation": incarnation })
-  const response = await connection.call({ method: "GET", path, headers, link, signal, isStreamed: true, init: UNCACHED })
+  const response = await connection.call({ method: "GET", path, headers, ...login, signal, isStreamed: true, init: UNCACHED })
   const reader = response.body?.getReader()
   try {
     const contentType = response.headers.get("weir-content-type")

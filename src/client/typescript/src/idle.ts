@@ -1,5 +1,6 @@
 // Keeps the stream of a writer open while that stores nothing, and notices when somebody else closes it.
 import { Template, type Result } from "./bulk.ts"
+import type { Caller } from "./caller.ts"
 import { closedError, isTransient } from "./errors.ts"
 import type { Detour } from "./nodes.ts"
 import type { StreamInfo } from "./read.ts"
@@ -13,6 +14,7 @@ const TICKS_PER_CLOSE_CHECK = 2
 const MIN_TIMEOUT_MS = 1000
 
 interface WatchedWriter {
+  caller: Caller
   detour: Detour
   /** Whether it has no batch to send, and has neither ended nor failed. */
   isIdle(): boolean
@@ -123,6 +125,7 @@ export class IdleWatch {
     let sentAt = -Infinity
     const job = this.#sender.add({
       timeoutMs: this.timeoutMs,
+      caller: this.#writer.caller,
       detour: this.#writer.detour,
       isBackground: true,
       isCheck: template === this.#closeCheck,

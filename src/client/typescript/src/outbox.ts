@@ -1,6 +1,6 @@
 // The queue of one writer, which it stores in batches, each exactly once.
 import { Template, type Item, type Result } from "./bulk.ts"
-import type { Connection } from "./connection.ts"
+import type { Caller } from "./caller.ts"
 import type { Job, Source } from "./delivery.ts"
 import { closedError, hasType, isMissing, isTransient } from "./errors.ts"
 import { IdleWatch } from "./idle.ts"
@@ -41,7 +41,7 @@ interface Waiter {
 
 /** See `Writer`. The sender refers only to this, so that a writer that is forgotten can be collected. */
 export class Outbox {
-  readonly #connection: Connection
+  readonly #caller: Caller
   readonly #sender: Sender
   readonly #name: string
   readonly #stream: StreamInfo
@@ -71,8 +71,8 @@ export class Outbox {
   #farewell: Promise<void> | undefined
 
   /** `onEnd` is called when it has nothing more to send. */
-  constructor(connection: Connection, sender: Sender, { name, stream, createdAt }: Opening, options: WriterOptions, onEnd: () => void) {
-    this.#connection = connection
+  constructor(caller: Caller, sender: Sender, { name, stream, createdAt }: Opening, options: WriterOptions, onEnd: () => void) {
+    this.#caller = caller
     this.#sender = sender
     this.#name = name
     this.#stream = stream
@@ -92,6 +92,7 @@ export class Outbox {
     })
     const detour = new Detour()
     this.#idle = new IdleWatch(sender, name, stream, {
+      caller,
       detour,
       isIdle: () => !this.#job && !this.#end && !this.#failure.signal.aborted,
       isAboutToSend: () => this.#job !== undefined && !this.#batch,
@@ -100,6 +101,7 @@ export class Outbox {
     })
     this.#source = {
       timeoutMs: this.#idle.timeoutMs,
+      caller,
       detour,
       isBackground: false,
       isCheck: false,
@@ -289,7 +291,7 @@ export class Outbox {
     const expectedOffset = this.#sequence === 0 ? this.#expectedOffset : undefined
     const options = { contentType, incarnation, expectedOffset, close: true }
     // The first error is the one to report.
-    await append(this.#connection, this.#name, [this.#errorMessage], options).catch(() => this.#warnIfLeftOpen())
+    await append(this.#caller, this.#name, [this.#errorMessage], options).catch(() => this.#warnIfLeftOpen())
   }
 
   #stop(): void {

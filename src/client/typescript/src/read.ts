@@ -1,5 +1,5 @@
 // Reads that do not wait for new messages.
-import type { Connection } from "./connection.ts"
+import type { Calls, Connection } from "./connection.ts"
 import { hasType, isMissing, RestartError, WeirError } from "./errors.ts"
 import { decode, formatOf } from "./messages.ts"
 import { defined, streamPath } from "./names.ts"
@@ -89,7 +89,7 @@ export function infoOf(headers: Headers): StreamInfo {
 
 /** Fails if the stream is missing, or is another incarnation. */
 export async function requireHead(
-  connection: Connection,
+  connection: Calls,
   name: string,
   { incarnation, signal }: { incarnation?: string; signal?: AbortSignal },
 ): Promise<StreamInfo> {

@@ -1,6 +1,6 @@
 // Keeps track of the nodes that bulk requests reach. A proxy may do anything with them.
 import { bulkCall, encodeItem, Template } from "./bulk.ts"
-import type { Connection } from "./connection.ts"
+import type { Connection, Target } from "./connection.ts"
 import { Progress } from "./repeat.ts"
 
 const MIN_PROBE_PAUSE_MS = 100
@@ -22,7 +22,7 @@ export class Route {
   }
 
   /** Sends a bulk request that changes nothing, if one is due. */
-  async probe(connection: Connection, node: string, stream: string): Promise<void> {
+  async probe(connection: Connection, { node, credential }: Target, stream: string): Promise<void> {
     const now = performance.now()
     if (this.state !== "missing" || now < this.#probeAt) return
     this.#probeAt = now + this.#probePauseMs
@@ -30,7 +30,7 @@ export class Route {
     const item = encodeItem({ template: new Template("HEAD", stream, {}) })
     const call = bulkCall([item], () => (this.state = "unproven"), () => {})
     // Single requests report whatever is wrong.
-    await connection.attempt(connection.target(node), call, new Progress()).catch(() => {})
+    await connection.attempt(connection.target(node, credential), call, new Progress()).catch(() => {})
   }
 }
 

@@ -18,7 +18,7 @@ const runtime = globalThis as {
   [GLOBAL_DISPATCHER]?: Dispatcher
   [OLDER_GLOBAL_DISPATCHER]?: Dispatcher
   Deno?: { unrefTimer?(timer: Timer): void; createHttpClient?(options: object): unknown }
-  process?: { versions?: { undici?: string } }
+  process?: { versions?: { undici?: string }; getBuiltinModule?(name: string): unknown }
   setImmediate?(callback: () => void): unknown
 }
 
@@ -32,6 +32,26 @@ const undiciVersion = parseInt(runtime.process?.versions?.undici || "0")
 /** Whether timers, requests and signals belong to one incoming request and end with it, as on Cloudflare and on Vercel's edge. */
 export function isolatesRequests(): boolean {
   return "WebSocketPair" in globalThis || "EdgeRuntime" in globalThis
+}
+
+/** A module of Node.js, where the runtime has it. Bundlers for browsers would stumble over an import. */
+export function builtin<Module>(name: string): Module | undefined {
+  return isolatesRequests() ? undefined : (runtime.process?.getBuiltinModule?.(name) as Module | undefined)
+}
+
+type Run = <T>(work: () => T) => T
+
+/** Returns a function that runs work in the current async context, if the runtime has such. */
+export function captureContext(): Run {
+  return builtin<{ AsyncLocalStorage: { snapshot?(): Run } }>("node:async_hooks")?.AsyncLocalStorage.snapshot?.() ?? ((work) => work())
+}
+
+/** Whether the global `fetch` is that of a browser, of Bun or of Deno, which writes it in JavaScript. */
+export function isNativeFetch(): boolean {
+  const source = Function.prototype.toString.call(fetch)
+  if (runtime.Deno) return /\blazyFetch\(\)|\bwebidl\.requiredArguments\(/.test(source)
+  // A bound function has the same source in Bun.
+  return fetch.name === "fetch" && /^function fetch\(\) \{\s*\[native code\]/.test(source)
 }
 
 /** Runs a function once the work at hand is done, without the delay of a timer. */

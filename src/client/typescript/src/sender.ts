@@ -135,7 +135,7 @@ export class Sender {
   #send(jobs: Job[]): Promise<void>[] {
     const bulks: Bulk[] = []
     const all = this.#singleWrites.waiting.concat(this.#singleChecks.waiting, jobs)
-    const singles = this.#connection.shareRequests ? this.#pack(all, bulks) : all
+    const singles = this.#pack(all, bulks)
     const sent = bulks.map((bulk) => this.#delivery.sendBulk(bulk))
     this.#singleWrites.send(singles.filter((job) => !job.source.isCheck))
     this.#singleChecks.send(singles.filter((job) => job.source.isCheck))
@@ -145,9 +145,11 @@ export class Sender {
   /** Distributes jobs over bulk requests. Returns those that need a single request. */
   #pack(jobs: Job[], bulks: Bulk[]): Job[] {
     const singles: Job[] = []
+    const byToken = new Map<unknown, Bulk[]>()
     for (const job of jobs) {
+      const { caller } = job.source
       const node = this.#connection.nodes.choose(job.source.detour)
-      if (!this.#delivery.hasRoute(node)) {
+      if (!caller.mayShare || !this.#delivery.hasRoute(node)) {
         singles.push(job)
         continue
       }
@@ -161,9 +163,13 @@ export class Sender {
       const timeoutMs = this.#connection.timeoutMs(job.progress, job.source.timeoutMs)
       // What has failed is likely to be slow, and a proxy may hold a response back until it is complete.
       const isRepeated = job.progress.failures > 0
-      let bulk = bulks.findLast((bulk) => bulk.node === node && bulk.timeoutMs === timeoutMs && bulk.isRepeated === isRepeated)
+      const { identity } = caller.credential
+      const candidates = byToken.get(identity) ?? []
+      let bulk = candidates.findLast((bulk) => bulk.node === node && bulk.timeoutMs === timeoutMs && bulk.isRepeated === isRepeated)
       if (!bulk?.hasRoomFor(encoded)) {
-        bulk = new Bulk(node, timeoutMs, isRepeated)
+        bulk = new Bulk(caller, node, timeoutMs, isRepeated)
+        candidates.push(bulk)
+        byToken.set(identity, candidates)
         bulks.push(bulk)
       }
       bulk.add(job, item.template, encoded)

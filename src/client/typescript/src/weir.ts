@@ -133,7 +133,7 @@ export class Weir {
   }
 
   async #signedPath(name: string, seconds: number): Promise<string> {
-    const token = await this.connection.token.get()
+    const token = await this.connection.credential().get()
     const link = await signLink(token ?? "", name, seconds)
     if (token && !link) throw new TypeError("only a token from `weir token create` can sign links")
     return streamPath(name, { link })

@@ -1,5 +1,5 @@
 // Writes of one request each.
-import type { Connection } from "./connection.ts"
+import type { Calls, Connection } from "./connection.ts"
 import { isMissing, WeirError } from "./errors.ts"
 import { Encoder, formatOf, join, JSON_TYPE, type Encoded } from "./messages.ts"
 import { defined, streamPath, type Query } from "./names.ts"
@@ -68,7 +68,7 @@ export function randomId(): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("")
 }
 
-export async function put(connection: Connection, name: string, options: CreateOptions): Promise<Response> {
+export async function put(connection: Calls, name: string, options: CreateOptions): Promise<Response> {
   const { fork, signal } = options
   const contentType = options.contentType ?? JSON_TYPE
   const body = bodyOf(contentType, options.messages ?? [])
@@ -88,7 +88,7 @@ export async function put(connection: Connection, name: string, options: CreateO
 }
 
 export async function append(
-  connection: Connection,
+  connection: Calls,
   name: string,
   messages: readonly unknown[],
   options: AppendOptions,

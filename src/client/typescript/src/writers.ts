@@ -1,7 +1,9 @@
 // Opens the writers of one client, and ends those that the application does not end.
+import { Caller } from "./caller.ts"
 import type { Connection } from "./connection.ts"
 import { closedError, hasType, isMissing } from "./errors.ts"
 import { formatOf, JSON_TYPE } from "./messages.ts"
+import { streamPath } from "./names.ts"
 import { Outbox, type Opening } from "./outbox.ts"
 import { infoOf, requireHead } from "./read.ts"
 import { Routes } from "./routes.ts"
@@ -28,8 +30,10 @@ export class Writers {
 
   /** The caller must end it. */
   async openOutbox(name: string, options: WriterOptions, intervalMs = this.#connection.sendIntervalMs): Promise<Outbox> {
-    const opening = await openStream(this.#connection, name, options)
-    const outbox = new Outbox(this.#connection, this.#sender(intervalMs), opening, options, () => this.#forget(outbox))
+    const caller = new Caller(this.#connection)
+    const opening = await caller.examine(streamPath(name), () => openStream(caller, name, options))
+    this.#connection.hasOneIdentity &&= caller.mayShare
+    const outbox = new Outbox(caller, this.#sender(caller, intervalMs), opening, options, () => this.#forget(outbox))
     // Where requests are isolated, a writer ends with its request, and no other may touch it.
     if (!isolatesRequests()) this.#outboxes.add(outbox)
     return outbox
@@ -71,34 +75,34 @@ export class Writers {
     forgotten?.unregister(outbox)
   }
 
-  #sender(intervalMs: number): Sender {
+  #sender(caller: Caller, intervalMs: number): Sender {
+    // Where requests are isolated, a shared sender would end with the one that happens to run it, and strand the writers of the others.
+    if (!caller.mayShare || isolatesRequests()) return new Sender(this.#connection, this.#routes, intervalMs)
     const sender = this.#senders.get(intervalMs) ?? new Sender(this.#connection, this.#routes, intervalMs)
-    // A shared sender runs in the async context of any of its writers. Where requests are isolated, it would also end with the one
-    // that happens to run it, and strand the writers of the others.
-    if (this.#connection.shareRequests && !isolatesRequests()) this.#senders.set(intervalMs, sender)
+    this.#senders.set(intervalMs, sender)
     return sender
   }
 }
 
-async function openStream(connection: Connection, name: string, { create, incarnation }: WriterOptions): Promise<Opening> {
+async function openStream(caller: Caller, name: string, { create, incarnation }: WriterOptions): Promise<Opening> {
   // A stream that is new cannot be the given incarnation.
-  const opening = create && incarnation === undefined ? await createStream(connection, name, create) : undefined
-  const stream = opening?.stream ?? (await requireHead(connection, name, { incarnation, signal: create?.signal }))
+  const opening = create && incarnation === undefined ? await createStream(caller, name, create) : undefined
+  const stream = opening?.stream ?? (await requireHead(caller, name, { incarnation, signal: create?.signal }))
   if (stream.closed) throw closedError(name, stream.abandoned)
   return opening ?? { name, stream, createdAt: undefined }
 }
 
 /** Returns nothing if the same stream exists. One that differs will do, unless it takes another kind of messages. */
-async function createStream(connection: Connection, name: string, create: CreateOptions): Promise<Opening | undefined> {
+async function createStream(caller: Caller, name: string, create: CreateOptions): Promise<Opening | undefined> {
   const createdAt = performance.now()
   try {
-    const { status, headers } = await put(connection, name, create)
+    const { status, headers } = await put(caller, name, create)
     // The response does not repeat the TTL.
     const stream = { ...infoOf(headers), ttlSeconds: create.ttlSeconds }
     return status === 201 ? { name, stream, createdAt } : undefined
   } catch (conflict) {
     if (!hasType(conflict, "stream-exists")) throw conflict
-    const stream = await requireHead(connection, name, create).catch((error) => Promise.reject(isMissing(error) ? conflict : error))
+    const stream = await requireHead(caller, name, create).catch((error) => Promise.reject(isMissing(error) ? conflict : error))
     const contentType = create.contentType ?? (create.fork ? stream.contentType : JSON_TYPE)
     if (!stream.closed && formatOf(contentType) !== formatOf(stream.contentType)) throw conflict
     return { name, stream, createdAt: undefined }

@@ -16,16 +16,20 @@ MAX_MARK_SECONDS = 86_400
 
 
 async def stop(backend: Backend, name: str, leaves_mark: bool) -> None:
+    connection = backend.connection
     own = [draft for draft in backend.drafts.copy() if draft.name == name]
-    # A model in this process must not start another tool while Weir is being told.
+    # A model in this process must not start another tool while Weir is being told. But a draft closes its stream with its
+    # own credentials, so a caller who may have others needs Weir's consent first.
     for draft in own:
-        draft.stop()
+        if connection.has_one_identity or draft.is_unstored:
+            draft.stop()
     if any(draft.is_unstored for draft in own):
         return
-    connection = backend.connection
     existed = await close_if_exists(connection, name)
     if not existed and leaves_mark:
         await leave_stop_mark(connection, name)
+    for draft in own:
+        draft.stop()
 
 
 async def until_marked(connection: Connection, name: str) -> None:

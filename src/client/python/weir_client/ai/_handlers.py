@@ -128,8 +128,10 @@ async def report_when_closed(weir: AsyncWeir, name: str, stream: StreamInfo, opt
     if not on_end:
         return
     if not stream.closed:
+        wait = partial(until_closed, weir._connection, name)
         # The wait outlasts its page, so each reload would add a live read.
-        await share((weir, name, stream.incarnation), partial(until_closed, weir._connection, name), weir._backend)
+        is_shared = weir._connection.has_one_identity
+        await (share((weir, name, stream.incarnation), wait, weir._backend) if is_shared else wait())
     if batch := await read_claimed(weir._connection, name, stream.incarnation):
         await call(on_end, reply_of(name, batch))
 
@@ -159,7 +161,7 @@ async def drain(weir: AsyncWeir) -> None:
 async def ticket(weir: AsyncWeir, name: str, ended: bool = False) -> Response:
     """Tells the page where to read a reply. It may have one that has `ended` from the application's database."""
     fields: dict[str, object] = {"name": name}
-    token = await weir._connection.token.get()
+    token = await weir._connection.credential().get()
     if token and can_sign(token):
         fields["link"] = sign_link(token, name, LINK_SECONDS)
     if ended:

@@ -88,13 +88,13 @@ export async function stop(weir: Weir, name: string | null | undefined, options:
 }
 
 async function ticket(weir: Weir, name: string, ended = false): Promise<Response> {
-  const link = await signLink((await weir.connection.token.get()) ?? "", name, LINK_SECONDS)
+  const link = await signLink((await weir.connection.credential().get()) ?? "", name, LINK_SECONDS)
   return Response.json({ name, link, ended: ended || undefined } satisfies Ticket, { headers: { "cache-control": "no-store" } })
 }
 
-/** The wait outlasts its page, so each reload would add a live read. It is shared wherever writers share requests. */
+/** The wait outlasts its page, so each reload would add a live read. It is shared among callers with the same credentials. */
 function sharedEnding(weir: Weir, name: string, incarnation: string): Promise<void> {
-  if (!weir.connection.shareRequests || isolatesRequests()) return untilClosed(weir, name)
+  if (!weir.connection.hasOneIdentity || isolatesRequests()) return untilClosed(weir, name)
   const { endings } = stateOf(weir)
   const key = `${incarnation} ${name}`
   const ending = endings.get(key) ?? untilClosed(weir, name).finally(() => endings.delete(key))

@@ -11,11 +11,13 @@ const MAX_MARK_SECONDS = 86_400
 
 export async function stop(weir: Weir, name: string, { leavesMark, signal }: { leavesMark: boolean; signal?: AbortSignal }): Promise<void> {
   const own = [...weir.replies.drafts].filter((draft) => draft.name === name)
-  // A model in this process must not start another tool while Weir is being told.
-  for (const draft of own) draft.stop()
+  // A model in this process must not start another tool while Weir is being told. But a draft closes its stream with its own
+  // credentials, so a caller who may have others needs Weir's consent first.
+  for (const draft of own) if (weir.connection.hasOneIdentity || draft.isUnstored) draft.stop()
   if (own.some(({ isUnstored }) => isUnstored)) return
   const existed = await closeIfExists(weir, name, signal)
   if (!existed && leavesMark) await leaveStopMark(weir, name, signal)
+  for (const draft of own) draft.stop()
 }
 
 /** Resolves when another process has stopped an unstored reply: it leaves a mark, or closes the stream of a late claim. */
