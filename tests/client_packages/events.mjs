@@ -457,6 +457,15 @@ await describe("events", () => {
     assert.equal((await weir.replies.read(name)).state, "streaming")
   })
 
+  test("a reply expires only if its caller has chosen a TTL", async () => {
+    for (const options of [{}, { onFinish() {} }, { ttlSeconds: 900 }]) {
+      const [begun, reserved] = [newName(), newName()]
+      await sentBy(weir.replies.begin(begun, model(1), options))
+      await weir.replies.reserve(reserved, options)
+      for (const name of [begun, reserved]) assert.equal((await weir.head(name)).ttlSeconds, options.ttlSeconds)
+    }
+  })
+
   test("a silent reply outlasts a TTL that is shorter than its writer timeout, but not a delete", async () => {
     const [name, keptAlive] = [newName(), withResolvers()]
     const { client } = freezable({ onBody: (body) => String(body).includes("weir-keep-alive") && keptAlive.resolve() })

@@ -262,6 +262,14 @@ class EventCase(UnhurriedCase):
         return received
 
 
+class Lifetimes(EventCase):
+    def test_reply_expires_only_if_its_caller_has_chosen_a_ttl(self):
+        for seconds in [None, 900]:
+            data_of(weir.replies.begin(begun := new_name(), lambda: [1], ttl_seconds=seconds))
+            weir.replies.reserve(reserved := new_name(), ttl_seconds=seconds)
+            self.assertEqual([weir.head(name).ttl_seconds for name in [begun, reserved]], [seconds] * 2)
+
+
 class Outages(EventCase):
     def test_late_claim_does_not_undo_the_stop_of_its_unstored_reply(self):
         client, gate = self.client(), threading.Event()

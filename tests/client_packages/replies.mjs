@@ -208,6 +208,14 @@ await describe("replies", () => {
     })
   }
 
+  test("a reply expires only if its caller has chosen a TTL", async () => {
+    for (const ttlSeconds of [undefined, 900]) {
+      const options = relayed({ ttlSeconds })
+      await chunksOf(await respond(weir, options))
+      assert.equal((await weir.head(options.name)).ttlSeconds, ttlSeconds)
+    }
+  })
+
   test("a stop mark expires, and is no reply", async () => {
     const name = newName()
     await stop(weir, name, RELAY)

@@ -299,6 +299,12 @@ class Handlers(ReplyCase):
         self.assertEqual(weir.head(self.name).ttl_seconds, 600)
 
     @with_client
+    async def test_reply_expires_only_if_its_caller_has_chosen_a_ttl(self):
+        for seconds in [None, 900]:
+            await body_of(await self.respond(name=(name := new_name()), generate=model, ttl_seconds=seconds))
+            self.assertEqual(weir.head(name).ttl_seconds, seconds)
+
+    @with_client
     async def test_reply_without_a_claim_can_be_read_but_replaces_no_saved_message(self):
         await self.weir.create(self.name, closed=True)
         response = await ai.resume(self.weir, self.name, on_end=self.ended.append)

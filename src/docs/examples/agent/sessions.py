@@ -62,7 +62,7 @@ def load_turns(session: str) -> list[Turn]:
 def save_ended_reply(session: str) -> None:
     """Any process may call it, because a killed worker saves nothing."""
     for (turn,) in query("SELECT id FROM turns WHERE session = ? AND state IS NULL", session):
-        # A turn is opened after its stream is reserved, so a missing stream has expired.
+        # A turn is opened after its stream is reserved, so a missing stream has been deleted or has expired.
         reply = weir.replies.read(reply_name(session, turn)) or Reply(events=[], state="interrupted")
         if reply.state != "streaming":
             update = "UPDATE turns SET events = ?, state = ? WHERE session = ? AND id = ? AND state IS NULL"

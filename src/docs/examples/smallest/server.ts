@@ -8,10 +8,10 @@ import { nodes, token } from "../settings.ts"
 const weir = new Weir({ nodes, token })
 const app = servePage(new URL("page.tsx", import.meta.url), nodes)
 
-// A chat's last entry has its messages, and names the reply to them. Both expire after a day without a reader.
+// A chat's last entry has its messages, and names the reply to them.
 type Entry = { messages: UIMessage[]; reply: string }
 async function lastEntry(id: string): Promise<Entry | undefined> {
-  await weir.create(`chats/${id}`, { ttlSeconds: 86_400 })
+  await weir.create(`chats/${id}`)
   return (await weir.read<Entry>(`chats/${id}`, { tail: 1 })).messages[0]
 }
 

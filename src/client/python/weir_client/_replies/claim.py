@@ -18,7 +18,6 @@ from .._writer import AsyncWriter, WriterOptions
 from .backend import Backend
 from .format import Format
 
-TTL_SECONDS = 86_400
 WRITER_TIMEOUT_SECONDS = 20
 START_TIMEOUT_SECONDS = 3600
 # Time is counted in ticks, so that it hardly passes while the event loop is blocked.
@@ -48,11 +47,12 @@ class ClaimOptions:
     is_reserved: bool = False
 
     def create_options(self) -> CreateOptions:
+        """There is no TTL by default, as the stream may be the only copy: even a callback that saves it can fail."""
         timeout = self.writer_timeout_seconds
-        return {
-            "ttl_seconds": TTL_SECONDS if self.ttl_seconds is None else self.ttl_seconds,
-            "writer_timeout_seconds": WRITER_TIMEOUT_SECONDS if timeout is None else timeout,
-        }
+        options = CreateOptions(writer_timeout_seconds=WRITER_TIMEOUT_SECONDS if timeout is None else timeout)
+        if self.ttl_seconds is not None:
+            options["ttl_seconds"] = self.ttl_seconds
+        return options
 
 
 Opener = Callable[[Backend, ClaimOptions], Awaitable[AsyncWriter]]

@@ -27,7 +27,7 @@ class FinishedReply:
 
 class ReplyLifetime(TypedDict, total=False):
     ttl_seconds: int
-    """The stream is deleted after this long without a reader. A day by default."""
+    """The stream is deleted after this long without a reader. By default it stays."""
     writer_timeout_seconds: int
     """The reply counts as interrupted this long after its writer is gone. 20 by default."""
 

@@ -44,7 +44,7 @@ class RespondOptions(ReplyOptions, total=False):
     Such a reply cannot be resumed, and stops when its page leaves. If this raises, so does `respond`.
     """
     ttl_seconds: int
-    """The stream is deleted after this long without a reader. A day by default."""
+    """The stream is deleted after this long without a reader. By default it stays."""
     writer_timeout_seconds: int
     """The reply counts as interrupted this long after its backend is gone. 20 by default."""
 

@@ -33,7 +33,7 @@ export interface RespondOptions<Message extends UIMessage = UIMessage> {
   onEnd?: (reply: Reply<Message>) => unknown
   /** Gets the errors that occur after the response, also a `stream-closed` that is `abandoned`. By default they are logged. */
   onError?: (error: unknown) => void
-  /** The stream is deleted after this long without a reader. A day by default. */
+  /** The stream is deleted after this long without a reader. By default it stays. */
   ttlSeconds?: number
   /** The reply counts as interrupted this long after its backend is gone. 20 s by default. */
   writerTimeoutSeconds?: number

@@ -9,7 +9,6 @@ import { WRITER_TIMEOUT_SECONDS } from "../writers.ts"
 import type { Format } from "./format.ts"
 import type { ReserveReplyOptions, ReplyLifetime } from "./options.ts"
 
-const TTL_SECONDS = 86_400
 const START_TIMEOUT_SECONDS = 3600
 /** Time is counted in ticks, so that it hardly passes while the event loop is blocked. */
 const TICK_MS = 100
@@ -37,7 +36,8 @@ export interface ClaimOptions extends ReplyLifetime {
 /** How a reply ends without its model. */
 export type EarlyEnd = "stopped" | "interrupted"
 
-function createOptions({ ttlSeconds = TTL_SECONDS, writerTimeoutSeconds = WRITER_TIMEOUT_SECONDS }: ReplyLifetime): CreateOptions {
+/** There is no TTL by default, as the stream may be the only copy: even a callback that saves it can fail. */
+function createOptions({ ttlSeconds, writerTimeoutSeconds = WRITER_TIMEOUT_SECONDS }: ReplyLifetime): CreateOptions {
   return { ttlSeconds, writerTimeoutSeconds }
 }
 

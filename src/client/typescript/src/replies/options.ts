@@ -22,7 +22,7 @@ export interface FinishedReply<Event = unknown> {
 }
 
 export interface ReplyLifetime {
-  /** The stream is deleted after this long without a reader. A day by default. */
+  /** The stream is deleted after this long without a reader. By default it stays. */
   ttlSeconds?: number
   /** The reply counts as interrupted this long after its writer is gone. 20 s by default. */
   writerTimeoutSeconds?: number
