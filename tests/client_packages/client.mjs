@@ -467,6 +467,12 @@ await describe("the client", () => {
     await assert.rejects(lost.head(newName()), { type: "unknown" })
   })
 
+  test("another server's JSON is neither a list nor a usage", async () => {
+    const lost = new Weir({ nodes, fetch: async () => Response.json({ status: "ok" }) })
+    await assert.rejects(lost.list(), { type: "unknown" })
+    await assert.rejects(lost.usage("tests"), { type: "unknown" })
+  })
+
   test("a wrong path does not mean that the stream is missing", async () => {
     const lost = new Weir({ nodes: nodes.map((node) => `${node}/weir`), token })
     await assert.rejects(lost.head(newName()), { status: 404 })

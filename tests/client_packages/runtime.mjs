@@ -227,6 +227,18 @@ describe("the requests", { concurrency: true }, () => {
     await run(program, { url: `https://127.0.0.1:${await startTls()}` }, { NODE_EXTRA_CA_CERTS: undefined, DENO_CERT: undefined })
   })
 
+  test("a network error does not show a signed link", async () => {
+    async function program({ Weir, url }) {
+      const { inspect } = await import("node:util")
+      // Bun quotes the source near an error.
+      const link = crypto.randomUUID()
+      const error = await new Promise((resolve) => new Weir({ nodes: url, onRetry: ({ error }) => resolve(error) }).follow("a", { link }).next())
+      assert.ok(!(globalThis.Bun?.inspect ?? inspect)(error).includes(link))
+      process.exit()
+    }
+    await run(program, { url: (await startStandIn(({ socket }) => socket.destroy())).url })
+  })
+
   test("an aborted write frees its connection, so that the process can exit", async () => {
     async function program({ Weir, url }) {
       const stop = new AbortController()

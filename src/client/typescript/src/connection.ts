@@ -1,7 +1,7 @@
 // Sends a request to one node after the other, until it has a response.
 import { Credential, type Secret } from "./credential.ts"
 import { Exchange, STATUSES_WITHOUT_BODY, type Receiver } from "./dispatch.ts"
-import { errorOf, parseProblem, WeirError, type Problem } from "./errors.ts"
+import { errorOf, hideLinks, parseProblem, WeirError, type Problem } from "./errors.ts"
 import { defined, withQuery } from "./names.ts"
 import { Nodes } from "./nodes.ts"
 import { Pacer } from "./pacer.ts"
@@ -278,6 +278,7 @@ export class Connection {
     } catch (cause) {
       watchdog.end()
       call.signal?.throwIfAborted()
+      hideLinks(cause)
       if (watchdog.hasFired) this.#noteTimeout(call, progress)
       progress.isOutcomeUnknown ||= !isRead(call.method) && !wasNotSent(cause)
       return { error: unanswered(nameOf(call, node), cause, progress) }
@@ -351,6 +352,7 @@ export class Connection {
       } catch (cause) {
         watchdog.end()
         if (watchdog.signal.aborted && !watchdog.hasFired) throw cause
+        hideLinks(cause)
         this.nodes.leave(node)
         this.#failedNodes.add(node)
         throw new WeirError("unavailable", `the response of ${node} broke off: ${describe(cause)}`, { cause })

@@ -107,6 +107,17 @@ export function errorOf(response: ResponseHead, problem: Problem, what: string, 
   return new WeirError(type, message, { status, headers, isOutcomeUnknown })
 }
 
+/** Deno and Bun quote the URL in their errors, and with it a signed link, which lets every reader of a log read the stream. */
+export function hideLinks(error: unknown): void {
+  for (let depth = 0; error instanceof Error && depth < 3; depth++) {
+    for (const field of ["message", "stack", "path"]) {
+      const text: unknown = Reflect.get(error, field)
+      if (typeof text === "string" && text.includes("link=")) Reflect.set(error, field, text.replace(/\blink=[^&\s)]+/g, "link=***"))
+    }
+    error = error.cause
+  }
+}
+
 export function closedError(name: string, abandoned: boolean, refusal?: WeirError): WeirError {
   const message = abandoned ? `the stream ${name} was closed as abandoned: its writer timeout ran out` : `the stream ${name} is closed`
   const { headers, isOutcomeUnknown } = refusal ?? {}

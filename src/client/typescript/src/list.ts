@@ -1,5 +1,6 @@
 // Lists and usage. Their fields have the names of the HTTP API.
 import type { Connection } from "./connection.ts"
+import { WeirError } from "./errors.ts"
 import { withQuery, type Query } from "./names.ts"
 import { UNCACHED } from "./read.ts"
 
@@ -50,15 +51,18 @@ export interface Usage {
   truncated: boolean
 }
 
-export async function getJson<T>(connection: Connection, path: string, query: Query, signal?: AbortSignal): Promise<T> {
+/** Weir's response always has the `field`. Without it, another server's JSON would pass for an empty list. */
+export async function getJson<T>(connection: Connection, path: string, field: keyof T & string, query: Query, signal?: AbortSignal): Promise<T> {
   const response = await connection.call({ method: "GET", path: withQuery(path, query), signal, init: UNCACHED })
-  return response.json()
+  const json = await response.json().catch(() => undefined)
+  if (json?.[field] !== undefined) return json
+  throw new WeirError("unknown", `the response for ${path} is not Weir's: check that the URL points to Weir`, response)
 }
 
 export async function list(connection: Connection, options: ListOptions): Promise<StreamList> {
   const { prefix, order, delimiter, after, limit, signal } = options
   const query = { prefix, order, delimiter, after, limit, forked_from: options.forkedFrom }
-  const page = await getJson<Partial<StreamList> & { more: boolean }>(connection, "/v1/streams", query, signal)
+  const page = await getJson<Partial<StreamList> & { more: boolean }>(connection, "/v1/streams", "more", query, signal)
   const { streams = [], prefixes = [] } = page
   if (!page.more) return { streams, prefixes }
   return { streams, prefixes, next: page.next ?? greater(streams.at(-1)?.name ?? "", prefixes.at(-1) ?? "") }

@@ -60,7 +60,7 @@ export class Webhooks {
 
   #currentKeys(): Promise<Key[]> {
     if (!this.#keys || performance.now() > this.#keys.until) {
-      const all = getJson<{ keys: Key[] }>(this.#connection, "/v1/stream/__ds/jwks.json", {}).then(({ keys }) => keys)
+      const all = getJson<{ keys: Key[] }>(this.#connection, "/v1/stream/__ds/jwks.json", "keys", {}).then(({ keys }) => keys)
       all.catch(() => (this.#keys = undefined))
       this.#keys = { all, until: performance.now() + KEYS_MAX_AGE_MS }
     }

@@ -114,7 +114,7 @@ export class Weir {
 
   /** The size and the quota of a path, with all streams below it. */
   usage(prefix: string, options: { signal?: AbortSignal } = {}): Promise<Usage> {
-    return getJson(this.connection, "/v1/usage", { prefix }, options.signal)
+    return getJson<Usage>(this.connection, "/v1/usage", "bytes", { prefix }, options.signal)
   }
 
   /**
