@@ -164,7 +164,12 @@ await describe("the adapter", () => {
     const app = backend()
     const hung = withResolvers()
     let posts = 0
-    const tab = new Tab({ fetch: (url, init) => (init.method === "POST" && posts++ === 0 ? hung.promise : app.fetch(url, init)) })
+    function fetch(url, init) {
+      if (init.method !== "POST") return app.fetch(url, init)
+      app.name = newName()
+      return posts++ === 0 ? hung.promise : app.fetch(url, init)
+    }
+    const tab = new Tab({ fetch })
     const first = tab.sendMessage({ text: "Count" })
     await until(() => posts === 1)
     const stopped = tab.stopReply()

@@ -53,7 +53,7 @@ function weirRoutes({ client = weir, generate, resumeOptions, ...options }) {
       return respond(client, { name, messages, writerTimeoutSeconds: 600, generate: (signal) => generate(signal, messages), ...options })
     },
     GET: () => resume(client, name, { mode: options.mode, ...resumeOptions }),
-    DELETE: () => stop(client, name, { mode: options.mode }),
+    DELETE: () => stop(client, name),
   }
 }
 

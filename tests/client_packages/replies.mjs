@@ -12,7 +12,6 @@ const { cases } = JSON.parse(readFileSync("replies.json"))
 const isVersion6 = JSON.parse(readFileSync("node_modules/ai/package.json")).version.startsWith("6.")
 const BEGUN = [{ type: "start", messageId: "m" }, { type: "text-start", id: "t" }, { type: "text-delta", id: "t", delta: "one " }]
 const MORE = { type: "text-delta", id: "t", delta: "two" }
-const RELAY = { mode: "relay" }
 const question = { text: "Count" }
 
 const warnings = []
@@ -173,7 +172,7 @@ await describe("replies", () => {
   for (const mode of ["relay", "direct"]) {
     test(`${mode}: a stop that overtakes the create frees the page, and starts no model`, async () => {
       const [name, ended] = [newName(), withResolvers()]
-      const client = faulty((url, init) => (init.method === "PUT" ? stop(weir, name, RELAY).then(() => weir.fetch(url, init)) : undefined))
+      const client = faulty((url, init) => (init.method === "PUT" ? stop(weir, name).then(() => weir.fetch(url, init)) : undefined))
       const earlier = { id: "m", role: "assistant", parts: [{ type: "text", text: "zero" }] }
       const page = application({ mode, client, name, generate: () => assert.fail("started"), onEnd: ended.resolve }).open([earlier])
       await page.sendMessage()
@@ -218,8 +217,8 @@ await describe("replies", () => {
 
   test("a stop mark expires, and is no reply", async () => {
     const name = newName()
-    await stop(weir, name, RELAY)
-    await stop(weir, name, RELAY)
+    await stop(weir, name)
+    await stop(weir, name)
     const saved = []
     const { status } = await resume(weir, name, { onEnd: (reply) => saved.push(reply) })
     assert.deepEqual([status, saved, await readReply(weir, name), (await weir.head(name)).ttlSeconds], [204, [], undefined, 360])
@@ -233,18 +232,18 @@ await describe("replies", () => {
       lost.add(method)
       return method === "PUT" ? weir.create(name, { messages: BEGUN }).then(refuse) : refuse()
     }
-    await stop(faulty(intercept), name, RELAY)
+    await stop(faulty(intercept), name)
     assert.deepEqual([[...lost], (await readReply(weir, name)).state], [["HEAD", "PUT", "POST"], "stopped"])
   })
 
   test("a stop fails if the storage is too full for its mark", async () => {
     const full = () => Response.json({ type: "urn:weir:problem:storage-full" }, { status: 507 })
     const client = faulty((_, { method }) => (method === "PUT" ? full() : undefined), { retryForMs: 0 })
-    await assert.rejects(stop(client, newName(), RELAY), { type: "storage-full" })
+    await assert.rejects(stop(client, newName()), { type: "storage-full" })
   })
 
   test("a stop needs no right to create", async () => {
-    assert.equal((await stop(new Weir({ nodes, token: jwt(600, "read+append:tests") }), newName(), RELAY)).status, 204)
+    assert.equal((await stop(new Weir({ nodes, token: jwt(600, "read+append:tests") }), newName())).status, 204)
   })
 
   test("a reply that was stopped before its claim can be read, but replaces no saved message", async () => {
@@ -253,14 +252,6 @@ await describe("replies", () => {
     await stop(weir, name)
     const { status } = await resume(weir, name, { onEnd: (reply) => saved.push(reply) })
     assert.deepEqual([status, saved, (await readReply(weir, name)).state], [200, [], "stopped"])
-  })
-
-  test("a plain stop leaves the name of a reply that could not begin free", async () => {
-    const name = newName()
-    await assert.rejects(respond(weir, relayed({ name, generate: refuse })), /refused/)
-    await stop(weir, name)
-    await chunksOf(await respond(weir, relayed({ name })))
-    assert.equal((await readReply(weir, name)).state, "complete")
   })
 
   test("a model that ignores a stop runs no further step", async () => {
@@ -299,12 +290,6 @@ await describe("replies", () => {
     }
     await chunksOf(await respond(client, relayed({ name, generate, onError, onEnd: ({ state }) => events.push(state) })))
     assert.deepEqual(events, ["quota-exceeded", "stopped"])
-  })
-
-  test("a stop without a mode warns a client that relays", async () => {
-    await chunksOf(await respond(weir, relayed()))
-    await stop(weir, null)
-    assert.equal(warnings.filter((warning) => warning.includes("stop needs mode")).length, 1)
   })
 
   test("an onError that fails changes no reply", async () => {

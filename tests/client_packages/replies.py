@@ -195,7 +195,6 @@ class Handlers(ReplyCase):
     async def test_name_is_taken_only_by_a_model_that_has_begun(self):
         with self.assertRaises(KeyError):
             await self.respond(generate=mock.AsyncMock(side_effect=KeyError))
-        await ai.stop(self.weir, self.name)
         response = await self.respond()
         await self.assert_refused("stream-exists", self.respond(on_unstored=self.errors.append))
         self.gate.set()
@@ -288,7 +287,7 @@ class Handlers(ReplyCase):
 
     @with_client
     async def test_stop_before_the_create_starts_no_model_and_leaves_no_reply(self):
-        await ai.stop(self.weir, self.name, mode="relay")
+        await ai.stop(self.weir, self.name)
         self.assertIsNone(await ai.read_reply(self.weir, self.name))
         earlier = {"id": "m", "role": "assistant", "parts": [{"type": "text", "text": "zero"}]}
         self.assertEqual(
@@ -310,14 +309,6 @@ class Handlers(ReplyCase):
         response = await ai.resume(self.weir, self.name, on_end=self.ended.append)
         reply = await ai.read_reply(self.weir, self.name)
         self.assertEqual((response.status, self.ended, reply.state), (200, [], "stopped"))
-
-    @with_client
-    async def test_stop_without_a_mode_warns_a_client_that_relays(self):
-        await body_of(await self.respond(generate=model))
-        with mock.patch.object(ai._handlers, "warn_once") as warn:
-            await ai.stop(self.weir, None, mode="direct")
-            await ai.stop(self.weir, None)
-        warn.assert_called_once()
 
     @with_client
     async def test_missing_messages_are_reported(self):
@@ -588,7 +579,7 @@ class Outages(ReplyCase):
 
         lost = []
         async with AsyncWeir(self.enterContext(Gateway(NODES[0], lose_first)).url, **UNHURRIED) as client:
-            await ai.stop(client, self.name, mode="relay")
+            await ai.stop(client, self.name)
         self.assertEqual((lost, weir.head(self.name).closed), (["HEAD", "PUT", "POST"], True))
 
     @with_client
@@ -601,7 +592,7 @@ class Outages(ReplyCase):
             self.enterContext(Gateway(NODES[0], refuse_creates)).url, token=TOKEN, retry_for=0
         ) as client:
             with self.assertRaises(WeirError) as raised:
-                await ai.stop(client, self.name, mode="relay")
+                await ai.stop(client, self.name)
         self.assertEqual(raised.exception.type, "storage-full")
 
     @with_client

@@ -17,4 +17,4 @@ app.post("/api/chat", async (c) => {
   return respond(weir, { mode: "relay", instant: true, name, messages, generate })
 })
 app.get("/api/chat/:id/stream", (c) => resume(weir, lastReplies.get(c.req.param("id")), { mode: "relay" }))
-app.delete("/api/chat/:id/stream", (c) => stop(weir, lastReplies.get(c.req.param("id")), { mode: "relay" }))
+app.delete("/api/chat/:id/stream", (c) => stop(weir, lastReplies.get(c.req.param("id"))))

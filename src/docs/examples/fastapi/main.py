@@ -79,7 +79,7 @@ async def resume(chat: str) -> Response:
 
 @app.delete("/api/chat/{chat}/stream")
 async def stop(chat: str) -> Response:
-    response = await ai.stop(weir, database.last_reply_name(chat), mode="relay")
+    response = await ai.stop(weir, database.last_reply_name(chat))
     return StreamingResponse(response.body, response.status, response.headers)
 
 
@@ -91,5 +91,5 @@ async def messages(chat: str) -> list[object]:
 async def recover_replies(chat: str) -> None:
     """Ends and saves the replies that a new question has left behind, such as that of a killed backend."""
     for name in database.unsaved_reply_names(chat):
-        await ai.stop(weir, name, mode="relay")
+        await ai.stop(weir, name)
         await ai.resume(weir, name, on_end=partial(save, name))

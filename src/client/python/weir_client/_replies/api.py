@@ -80,7 +80,7 @@ class AsyncReplies:
     async def stop(self, name: str | None) -> None:
         """Ends a reply in all tabs, and cancels its model wherever that runs. A reply that has not begun yet starts no model."""
         if name:
-            await stop(self._backend, name, leaves_mark=True)
+            await stop(self._backend, name)
 
     async def read(self, name: str) -> Reply | None:
         """A reply as far as it is stored, or `None` if there is none. Raises if it is trimmed."""

@@ -15,7 +15,7 @@ MIN_MARK_SECONDS = 300
 MAX_MARK_SECONDS = 86_400
 
 
-async def stop(backend: Backend, name: str, leaves_mark: bool) -> None:
+async def stop(backend: Backend, name: str) -> None:
     connection = backend.connection
     own = [draft for draft in backend.drafts.copy() if draft.name == name]
     # A model in this process must not start another tool while Weir is being told. But a draft closes its stream with its
@@ -26,7 +26,7 @@ async def stop(backend: Backend, name: str, leaves_mark: bool) -> None:
     if any(draft.is_unstored for draft in own):
         return
     existed = await close_if_exists(connection, name)
-    if not existed and leaves_mark:
+    if not existed:
         await leave_stop_mark(connection, name)
     for draft in own:
         draft.stop()

@@ -3,13 +3,11 @@
 import asyncio
 from functools import partial
 from typing import Unpack
-from weakref import WeakSet
 
 from .._client import AsyncWeir
 from .._connection import checked, warn_once
 from .._links import can_sign, sign_link
 from .._messages import JSON_TYPE, encode_json
-from .._replies import stop as stops
 from .._replies.backend import call, report
 from .._replies.draft import Draft, DraftOptions, Outcome, detached
 from .._replies.format import Format
@@ -23,15 +21,13 @@ from ._chunks import FAILURE, claim_of
 from ._decoder import Decoder
 from ._fields import Message
 from ._framer import Framer
-from ._options import ReplyMode, RespondOptions, ResumeOptions, check_mode, continued
+from ._options import RespondOptions, ResumeOptions, check_mode, continued
 from ._rebuild import chunks_for_version_6, chunks_of
 from ._reply import FinishedReply, check_client, reply_of
 from ._view import ChunkView
 
 REBUILDS = {6: chunks_for_version_6, 7: chunks_of}
 LINK_SECONDS = 3600
-
-_relaying_clients: WeakSet[AsyncWeir] = WeakSet()
 
 
 async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Response:
@@ -46,9 +42,7 @@ async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Respons
         raise TypeError("respond needs a name and a generate function that returns the chunks")
     if "messages" not in options:
         warn_once("pass messages to respond, or a tool approval or a client-side tool starts a second message")
-    if options.get("mode") == "relay":
-        _relaying_clients.add(weir)
-    elif options.get("instant"):
+    if options.get("instant") and options.get("mode") != "relay":
         raise ValueError('instant needs mode="relay", as a page in direct mode reads from Weir')
     continues = continued(options.get("messages", ()))
     # The model's own `finish` marks a complete reply, and only the writer timeout an interrupted one.
@@ -136,19 +130,13 @@ async def report_when_closed(weir: AsyncWeir, name: str, stream: StreamInfo, opt
         await call(on_end, reply_of(name, batch))
 
 
-async def stop(weir: AsyncWeir, name: str | None, *, mode: ReplyMode | None = None) -> Response:
+async def stop(weir: AsyncWeir, name: str | None) -> Response:
     """
-    Handles `DELETE api/ID/stream`: ends a reply in all tabs, and cancels its model on whichever backend it runs. In relay mode
-    that also holds for a reply that has not begun, so that its name starts no model for some minutes.
+    Handles `DELETE api/ID/stream`: ends a reply in all tabs, and cancels its model on whichever backend it runs. A reply that
+    has not begun yet starts no model.
     """
     check_client(weir)
-    if mode is not None:
-        check_mode({"mode": mode})
-    elif weir in _relaying_clients:
-        warn_once('stop needs mode="relay" too; otherwise it cannot stop a reply that has not begun')
-    if name:
-        # A `WeirChatTransport` repeats a stop that may have come before the reply. A stock page does not.
-        await stops.stop(weir._backend, name, leaves_mark=mode == "relay")
+    await weir.replies.stop(name)
     return no_content()
 
 

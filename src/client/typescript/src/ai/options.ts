@@ -57,8 +57,6 @@ export interface ResumeOptions<Message extends UIMessage = UIMessage> {
 }
 
 export interface StopOptions {
-  /** With `relay`, the stop also holds for a reply that has not begun, so that its name starts no model for some minutes. */
-  mode?: ReplyMode
   /** Ends the attempt, which takes `retryForMs` while Weir is down. */
   signal?: AbortSignal
 }

@@ -6,22 +6,22 @@ import { signLink } from "../links.ts"
 import { Draft, type Outcome } from "../replies/draft.ts"
 import { reporter, type Format } from "../replies/format.ts"
 import { noContent, Relay } from "../replies/relay.ts"
-import { stop as stopReply } from "../replies/stop.ts"
 import { findReply, followReply, readClaimed, untilClosed } from "../replies/stored.ts"
 import { isolatesRequests } from "../runtime.ts"
-import { warnOnce } from "../warn.ts"
 import type { Weir } from "../weir.ts"
 import { begin, copy } from "./model.ts"
 import { checkMode, continued, type RespondOptions, type ResumeOptions, type StopOptions } from "./options.ts"
 import { chunksForVersion6, chunksOf } from "./rebuild.ts"
 import { FAILURE, replyOf, type Claim, type ReplyBatch, type Ticket } from "./reply.ts"
 import { acceptsApprovalResponses, replacesOnResume } from "./sdk.ts"
-import { stateOf } from "./state.ts"
 import { ChunkView } from "./view.ts"
 
 const LINK_SECONDS = 3600
 /** The model's own `finish` marks a complete reply, and only the writer timeout an interrupted one. */
 const ENDINGS = { complete: [], failed: [FAILURE], interrupted: undefined }
+
+/** The waits for the ends of replies, by incarnation and name. */
+const endingsByClient = new WeakMap<Weir, Map<string, Promise<void>>>()
 
 /** Handles `POST api`: begins a reply, and relays it or tells the page where to read it. The reply goes on without the page. */
 export async function respond<Message extends UIMessage = UIMessage>(
@@ -31,7 +31,6 @@ export async function respond<Message extends UIMessage = UIMessage>(
   const { name, mode, onEnd, onFinish } = checked(options)
   checkMode(mode)
   if (options.instant && mode !== "relay") throw new TypeError('instant needs mode: "relay", as a page in direct mode reads from Weir')
-  stateOf(weir).hasRelayed ||= mode === "relay"
   const onBatch = onEnd && (async (batch: ReplyBatch) => onEnd(await replyOf(name, batch)))
   const onOutcome = onFinish && (async ({ batch, isStored }: Outcome<UIMessageChunk>) => onFinish({ ...(await replyOf<Message>(name, batch)), isStored }))
   const draft = await forPage(Draft.begin(weir, formatOf(options.messages), { ...options, onEnd: onBatch, onFinish: onOutcome }))
@@ -77,13 +76,9 @@ export async function resume<Message extends UIMessage = UIMessage>(
   return page.response
 }
 
-/** Handles `DELETE api/ID/stream`: ends a reply in all tabs, and aborts its model on whichever backend it runs. */
+/** Handles `DELETE api/ID/stream`: ends a reply in all tabs, and aborts its model on whichever backend it runs. A reply that has not begun yet starts no model. */
 export async function stop(weir: Weir, name: string | null | undefined, options: StopOptions = {}): Promise<Response> {
-  const { mode, signal } = checked(options)
-  checkMode(mode)
-  if (!mode && stateOf(weir).hasRelayed) warnOnce('stop needs mode: "relay" too; otherwise it cannot stop a reply that has not begun.')
-  // A `WeirChatTransport` repeats a stop that may have come before the reply. A stock page does not.
-  if (name) await forPage(stopReply(weir, name, { leavesMark: mode === "relay", signal }))
+  await weir.replies.stop(name, options)
   return noContent()
 }
 
@@ -95,7 +90,8 @@ async function ticket(weir: Weir, name: string, ended = false): Promise<Response
 /** The wait outlasts its page, so each reload would add a live read. It is shared among callers with the same credentials. */
 function sharedEnding(weir: Weir, name: string, incarnation: string): Promise<void> {
   if (!weir.connection.hasOneIdentity || isolatesRequests()) return untilClosed(weir, name)
-  const { endings } = stateOf(weir)
+  const endings = endingsByClient.get(weir) ?? new Map<string, Promise<void>>()
+  endingsByClient.set(weir, endings)
   const key = `${incarnation} ${name}`
   const ending = endings.get(key) ?? untilClosed(weir, name).finally(() => endings.delete(key))
   endings.set(key, ending)

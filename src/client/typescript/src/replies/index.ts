@@ -73,7 +73,7 @@ export class Replies {
   /** Ends a reply in all tabs, and aborts its model wherever that runs. A reply that has not begun yet starts no model. */
   async stop(name: string | null | undefined, options: { signal?: AbortSignal } = {}): Promise<void> {
     const { signal } = checked(options)
-    if (name) await forPage(stop(this.#weir, name, { leavesMark: true, signal }))
+    if (name) await forPage(stop(this.#weir, name, signal))
   }
 
   /** A reply as far as it is stored, or `undefined` if there is none. Rejects if it is trimmed. */

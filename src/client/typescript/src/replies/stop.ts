@@ -9,14 +9,14 @@ const MARK_POLL_MS = 1000
 const MIN_MARK_SECONDS = 300
 const MAX_MARK_SECONDS = 86_400
 
-export async function stop(weir: Weir, name: string, { leavesMark, signal }: { leavesMark: boolean; signal?: AbortSignal }): Promise<void> {
+export async function stop(weir: Weir, name: string, signal?: AbortSignal): Promise<void> {
   const own = [...weir.replies.drafts].filter((draft) => draft.name === name)
   // A model in this process must not start another tool while Weir is being told. But a draft closes its stream with its own
   // credentials, so a caller who may have others needs Weir's consent first.
   for (const draft of own) if (weir.connection.hasOneIdentity || draft.isUnstored) draft.stop()
   if (own.some(({ isUnstored }) => isUnstored)) return
   const existed = await closeIfExists(weir, name, signal)
-  if (!existed && leavesMark) await leaveStopMark(weir, name, signal)
+  if (!existed) await leaveStopMark(weir, name, signal)
   for (const draft of own) draft.stop()
 }
 

@@ -11,5 +11,5 @@ export async function GET(_: Request, { params }: Context): Promise<Response> {
 }
 
 export async function DELETE(_: Request, { params }: Context): Promise<Response> {
-  return stop(weir, database.lastReplyName((await params).id), { mode: "relay" })
+  return stop(weir, database.lastReplyName((await params).id))
 }
