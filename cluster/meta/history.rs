@@ -58,6 +58,12 @@ impl MetaState {
         &self.markers
     }
 
+    /// Whether the cluster began with another one's data, and no operator has said yet that it replaces that one.
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        self.is_copy
+    }
+
     /// Whether nodes need authentication.
     #[must_use]
     pub fn auth(&self) -> pb::Auth {

@@ -35,6 +35,7 @@ pub struct MetaState {
     pub(crate) recovery: Option<pb::Recovery>,
     pub(crate) markers: pb::Markers,
     pub(crate) auth: pb::Auth,
+    pub(crate) is_copy: bool,
     pub(crate) last_point: Option<pb::BackupPoint>,
     pub(crate) leadership: crate::leadership::Leadership,
 }

@@ -36,7 +36,7 @@ async fn revoke_token(node: &Node) {
 async fn create(node: &Node, token: Option<&str>) {
     let owner = token.map(|token| Owner {
         token: Some(token.to_owned()),
-        subject: None,
+        ..Owner::default()
     });
     let config = Config {
         lease_ttl_ms: 1000,
@@ -196,7 +196,7 @@ async fn worker_lease_needs_valid_logins() {
     create_token(&node, &["all:/"]).await;
     let web = Some(Owner {
         token: Some("web".to_owned()),
-        subject: None,
+        ..Owner::default()
     });
     let subscriptions = node.subscriptions();
     let claim = async |id: &str, owner, login, expires_at| {

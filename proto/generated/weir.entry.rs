@@ -147,6 +147,15 @@ pub struct Import {
     pub is_last: bool,
     #[prost(bool, tag = "12")]
     pub close: bool,
+    /// From cluster version 11 on.
+    #[prost(message, optional, tag = "13")]
+    pub history: ::core::option::Option<History>,
+}
+/// The tags of a stream's offsets, as `weir_protocol::History` encodes them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct History {
+    #[prost(uint64, repeated, tag = "1")]
+    pub numbers: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelImport {
@@ -245,6 +254,9 @@ pub struct Fork {
     /// Set if the source is in another group and the fork should exist already.
     #[prost(bool, tag = "6")]
     pub existing: bool,
+    /// The tag of `offset`. Like all tags and histories, it counts from cluster version 11 on.
+    #[prost(uint64, optional, tag = "7")]
+    pub tag: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Boundary {
@@ -276,6 +288,9 @@ pub struct Append {
     pub stream_seq: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "6")]
     pub producer: ::core::option::Option<Producer>,
+    /// A part of the cluster's epoch.
+    #[prost(fixed32, tag = "7")]
+    pub epoch: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Delete {
@@ -289,6 +304,8 @@ pub struct Precondition {
     pub incarnation: ::core::option::Option<Incarnation>,
     #[prost(uint64, optional, tag = "2")]
     pub tail: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "3")]
+    pub tag: ::core::option::Option<u64>,
 }
 /// A write that takes effect only if its stream is this incarnation, and ends at this position.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -380,6 +397,8 @@ pub struct Retained {
     /// In an outcome: the earliest offset of a trimmed source.
     #[prost(uint64, tag = "7")]
     pub earliest: u64,
+    #[prost(uint64, repeated, tag = "8")]
+    pub history: ::prost::alloc::vec::Vec<u64>,
 }
 /// Ends a retain: the fork in the other group is gone, or was never created.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -485,6 +504,8 @@ pub struct Created {
     pub next_offset: u64,
     #[prost(bool, tag = "4")]
     pub closed: bool,
+    #[prost(uint64, tag = "5")]
+    pub tag: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Appended {
@@ -494,6 +515,8 @@ pub struct Appended {
     pub closed: bool,
     #[prost(message, optional, tag = "3")]
     pub producer: ::core::option::Option<Ack>,
+    #[prost(uint64, tag = "4")]
+    pub tag: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Ack {
@@ -539,6 +562,8 @@ pub struct ReadRequest {
     pub eventual: bool,
     #[prost(bool, tag = "6")]
     pub renews: bool,
+    #[prost(uint64, optional, tag = "7")]
+    pub tag: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadReply {
@@ -632,6 +657,8 @@ pub struct ReadResult {
     pub closed: bool,
     #[prost(uint64, optional, tag = "8")]
     pub ttl_deadline: ::core::option::Option<u64>,
+    #[prost(uint64, repeated, tag = "9")]
+    pub history: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeadRequest {
@@ -650,6 +677,11 @@ pub struct HeadReply {
     pub writer_timeout: ::core::option::Option<u64>,
     #[prost(bool, tag = "6")]
     pub is_abandoned: bool,
+    /// The limits that the stream was created with.
+    #[prost(uint64, optional, tag = "7")]
+    pub own_retain_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "8")]
+    pub own_retain_seconds: ::core::option::Option<u64>,
     #[prost(oneof = "head_reply::Reply", tags = "1, 2")]
     pub reply: ::core::option::Option<head_reply::Reply>,
 }
@@ -687,6 +719,8 @@ pub struct Metadata {
     pub fork_source: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint64, tag = "11")]
     pub fork_offset: u64,
+    #[prost(uint64, repeated, tag = "12")]
+    pub history: ::prost::alloc::vec::Vec<u64>,
 }
 /// Waits until a stream grows past an offset, is closed, or is gone. After the timeout, the reply reports no change.
 /// What a group keeps for subscriptions.

@@ -40,6 +40,9 @@ pub struct State {
     pub cordoned_nodes: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, repeated, tag = "28")]
     pub pins: ::prost::alloc::vec::Vec<Pin>,
+    /// From cluster version 11 on.
+    #[prost(bool, tag = "29")]
+    pub is_copy: bool,
 }
 /// An operator's transfer of a group's leadership.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -374,7 +377,7 @@ pub struct Token {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -438,6 +441,9 @@ pub mod command {
         Uncordon(u64),
         #[prost(message, tag = "32")]
         PinLeader(super::PinLeader),
+        /// From cluster version 11 on.
+        #[prost(bool, tag = "33")]
+        SetCopy(bool),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

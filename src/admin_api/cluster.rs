@@ -48,6 +48,11 @@ pub struct Status {
     pub differing_settings: BTreeMap<String, String>,
     /// Whether a node without authentication refuses to serve.
     pub requires_auth: bool,
+    /// Whether the cluster was neither restored nor copied from another one.
+    pub began_empty: Option<bool>,
+    /// Whether it was restored or copied, and has not been promoted. It sends no webhooks then.
+    #[serde(default)]
+    pub is_copy: bool,
     pub recovery: Option<Recovery>,
     /// Configured nodes that have never joined.
     pub missing_nodes: usize,
@@ -119,6 +124,12 @@ pub struct Refused {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Upgraded {
     pub cluster_version: u32,
+}
+
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Promoted {
+    pub was_copy: bool,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -55,6 +55,10 @@ routes! {
         UpgradeCluster: POST "/v1/cluster/upgrade", Administer, Audit::Always,
             Json<NoArguments> => Json<cluster::Upgraded>, 200 "Done";
 
+        /// Let a restored or copied cluster take its original's place, and send webhooks.
+        PromoteCluster: POST "/v1/cluster/promote", Administer, Audit::Always,
+            Json<NoArguments> => Json<cluster::Promoted>, 200 "Done";
+
         /// Let nodes without authentication serve, or require it again.
         SetAuth: POST "/v1/cluster/auth", Administer, Audit::Always,
             Json<cluster::SetAuth> => Json<cluster::SetAuth>, 200 "OK";

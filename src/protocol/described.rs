@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use crate::{Offset, Window};
+use crate::{History, Offset, Retention, Window};
 
 /// A result with the stream's window and snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,6 +11,8 @@ pub struct Described<T> {
     pub value: T,
     /// The stream's window.
     pub window: Window,
+    /// The limits that it was created with. The window has those that are in effect.
+    pub own_retention: Retention,
     /// Where the last append that was marked as a snapshot begins, unless it is trimmed.
     pub snapshot: Option<Offset>,
     /// See [`crate::WriteOptions::writer_timeout`].
@@ -26,14 +28,24 @@ impl<T> Described<T> {
             value,
             window,
             snapshot,
+            own_retention: Retention::default(),
             writer_timeout: None,
             is_abandoned: false,
         }
     }
 
+    /// Gives its offsets their tags.
+    #[must_use]
+    pub fn labelled(mut self, history: &History) -> Self {
+        self.window.earliest = history.label(self.window.earliest);
+        self.snapshot = self.snapshot.map(|snapshot| history.label(snapshot));
+        self
+    }
+
     /// Another result about the same stream and moment.
     pub fn with<U>(&self, value: U) -> Described<U> {
         Described {
+            own_retention: self.own_retention,
             writer_timeout: self.writer_timeout,
             is_abandoned: self.is_abandoned,
             ..Described::new(value, self.window, self.snapshot)

@@ -277,6 +277,9 @@ pub enum ReadError {
     /// The offset lies inside a JSON message.
     #[error("the offset is not one that this stream returned")]
     OffsetInvalid,
+    /// The offset is from another stream of this name, or from messages that this one does not have.
+    #[error("the offset belongs to another history of the stream")]
+    OtherHistory,
     /// The read starts in data that the stream inherited from another group. The cluster's router handles this error
     /// and never returns it.
     #[error("the beginning of the stream is in another group")]

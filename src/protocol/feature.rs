@@ -140,6 +140,18 @@ features! {
     11 => {
         /// With authentication, nodes prove their membership to each other.
         PeerProofs,
+        /// An offset names the history of the bytes before it.
+        Histories,
+        /// A create with messages does not confirm a stream that began with others, and no fork has only a part of a snapshot.
+        WholeBeginnings,
+        /// A deleted stream keeps only the bytes that its forks have inherited.
+        TrimmedTombstones,
+        /// A stream's own limits and lifetime do not override a policy.
+        BindingPolicies,
+        /// A subscription ends with its owner's JWT, and counts the streams that were gone before it had acknowledged them.
+        SubscriptionEnds,
+        /// A copy of a cluster sends no webhooks until it is promoted.
+        Promotion,
     }
 }
 

@@ -72,6 +72,8 @@ pub const WEIR_RETAIN_SECONDS: &str = "weir-retain-seconds";
 pub const WEIR_IMPORT_ID: &str = "weir-import-id";
 /// Weir's own: the offset at which an import begins.
 pub const WEIR_IMPORT_START: &str = "weir-import-start";
+/// The history of an import's source, whose offsets stay valid.
+pub const WEIR_IMPORT_HISTORY: &str = "weir-import-history";
 /// Weir's own: the offset at which a part of an import begins.
 pub const WEIR_IMPORT_OFFSET: &str = "weir-import-offset";
 /// Weir's own: `true` on the part that finishes an import.

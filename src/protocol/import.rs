@@ -1,6 +1,6 @@
 //! Imports: writes of any size, which arrive in parts and become visible all at once.
 
-use crate::{ContentType, Incarnation, Lifetime, Offset, Payload, Retention};
+use crate::{ContentType, History, Incarnation, Lifetime, Offset, Payload, Retention};
 
 /// The URL path below which a stream's name takes the parts of an import.
 pub const IMPORT_ROOT: &str = "/v1/import";
@@ -17,6 +17,8 @@ pub struct Part {
     pub start: Offset,
     /// The existing stream to complete; `None` to create one.
     pub incarnation: Option<Incarnation>,
+    /// The history of the source, if its offsets are to stay valid.
+    pub history: Option<History>,
     /// The stream's type.
     pub content_type: ContentType,
     /// A new stream's lifetime.
@@ -45,6 +47,7 @@ impl Part {
             id,
             start,
             incarnation: None,
+            history: None,
             content_type,
             lifetime: Lifetime::Forever,
             retention: Retention::default(),

@@ -18,6 +18,7 @@
 //! | `slot` | the hash that spreads names over a cluster |
 //! | `offset` | offsets and the `-1` / `now` sentinels (protocol section 8) |
 //! | `digits` | numbers as text |
+//! | `history` | which bytes a stream's offsets stand for |
 //! | `input` | streams, prefixes and offsets as people type them |
 //! | `content_type` | media types and how they compare (section 9) |
 //! | `payload` | the messages of one write, already framed for storage |
@@ -49,6 +50,7 @@ pub mod error;
 mod etag;
 pub mod feature;
 pub mod headers;
+pub mod history;
 pub mod import;
 pub mod input;
 pub mod invariant;
@@ -77,6 +79,7 @@ pub use described::Described;
 pub use error::{AppendError, AsFault, CreateError, DeleteError, Fault, HeadError, ReadError, TrimError};
 pub use etag::{ETag, Incarnation, Reach};
 pub use feature::Feature;
+pub use history::History;
 pub use lengths::Lengths;
 pub use lifetime::Lifetime;
 pub use list_filter::ListFilter;

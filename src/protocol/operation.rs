@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::content_type::ContentType;
 use crate::etag::{ETag, Incarnation, Reach};
+use crate::history::History;
 use crate::lifetime::Lifetime;
 use crate::name::StreamName;
 use crate::offset::{Offset, ReadFrom};
@@ -44,7 +45,7 @@ pub struct ForkRequest {
 pub enum CreateStreamResult {
     /// The stream is new (201).
     Created,
-    /// A stream with this configuration existed (200). The body was ignored.
+    /// A stream with this configuration existed (200). A body was not stored again.
     AlreadyExists,
 }
 
@@ -164,6 +165,8 @@ impl Run {
 pub struct ReadResult {
     /// The stream's incarnation.
     pub incarnation: Incarnation,
+    /// The tags of its offsets.
+    pub history: History,
     /// The stream's type.
     pub content_type: ContentType,
     /// Where the result starts.
@@ -237,6 +240,8 @@ impl ReadResult {
 pub struct StreamMetadata {
     /// The stream's incarnation.
     pub incarnation: Incarnation,
+    /// The tags of its offsets.
+    pub history: History,
     /// The stream's content type.
     pub content_type: ContentType,
     /// The configured lifetime, not the remaining one.

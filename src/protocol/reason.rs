@@ -173,6 +173,8 @@ with_texts! {
         UnfinishedImport = "unfinished import",
         /// It has producers or a `Stream-Seq`, which an import cannot continue.
         SequenceNumbers = "sequence numbers",
+        /// The messages with which it was created.
+        Body = "first messages",
         /// Something that a later release has named.
         Unknown = "configuration",
     }

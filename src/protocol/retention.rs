@@ -12,6 +12,18 @@ pub struct Retention {
 }
 
 impl Retention {
+    /// What a stream's own limits amount to under a policy: the lower of each limit. A policy without limits keeps everything.
+    #[must_use]
+    pub fn under(self, policy: Self) -> Self {
+        if !policy.is_limited() {
+            return policy;
+        }
+        Self {
+            bytes: self.bytes.into_iter().chain(policy.bytes).min(),
+            seconds: self.seconds.into_iter().chain(policy.seconds).min(),
+        }
+    }
+
     /// Whether there is any limit.
     #[must_use]
     pub fn is_limited(self) -> bool {

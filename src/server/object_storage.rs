@@ -67,6 +67,7 @@ impl ObjectStorage {
             tracing::info!(
                 cluster = restored.cluster,
                 forks_left_out = restored.left_out.len(),
+                revoked_tokens = ?restored.revoked_tokens,
                 "the backup is restored"
             );
             Ok(())

@@ -61,7 +61,9 @@ impl Subscription {
         let unwatched = self.links.iter().filter(|(_, link)| self.needs_watch(link));
         Duties {
             matches: is_due(self.match_at),
-            watches: unwatched.map(|(stream, link)| (stream.clone(), link.seen)).collect(),
+            watches: unwatched
+                .map(|(stream, link)| (stream.clone(), link.seen.clone()))
+                .collect(),
             event: delivers && !self.config.is_webhook(),
             webhook: delivers && self.config.is_webhook(),
             expires: wake.is_some_and(|wake| is_due(wake.lease_until)),

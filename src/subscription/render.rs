@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use weir_protocol::{Offset, StreamName, Timestamp};
+use weir_protocol::{StreamName, Timestamp};
 
 use crate::error::{Code, Refusal};
 use crate::json;
@@ -32,10 +32,6 @@ fn linked_path(subscription: &Subscription, stream: &str) -> String {
     let link = subscription.links.get(stream);
     let spelling = link.and_then(|link| link.spelling.clone());
     spelling.unwrap_or_else(|| path(stream))
-}
-
-fn offset(position: u64) -> String {
-    Offset::new(position).unwrap_or(Offset::MAX).to_string()
 }
 
 /// The fields that a link has in both descriptions and wakes.
@@ -68,7 +64,7 @@ pub fn described(
     let more = subscription.link_count() - links.len();
     let streams = links.into_iter().map(|(stream, link)| json::Link {
         pending_bytes: Some(link.pending_bytes()),
-        tail_offset: link.seen.exists().then(|| offset(link.seen.tail)),
+        tail_offset: link.seen.exists().then(|| link.seen.offset(link.seen.tail)),
         ..linked(subscription, stream, link)
     });
     let pending = || subscription.links.values().filter(|link| link.is_pending());
@@ -87,6 +83,7 @@ pub fn described(
         last_answer: subscription.last_answer.as_ref().map(answered),
         lease_ttl_ms: config.lease_ttl_ms,
         linked_streams: subscription.link_count(),
+        missed_streams: (subscription.missed_streams > 0).then_some(subscription.missed_streams),
         more_streams: (more > 0).then_some(more),
         pattern: config.pattern.clone(),
         pending_bytes: pending().map(Linked::pending_bytes).sum(),
@@ -121,10 +118,14 @@ fn most_pending(subscription: &Subscription, limit: usize) -> Vec<(&String, &Lin
     links
 }
 
-fn creator(Owner { token, subject }: &Owner) -> json::Creator {
+fn creator(owner: &Owner) -> json::Creator {
+    let expires_at = owner
+        .expires_at
+        .map(|seconds| Timestamp::from_millis(0).plus_seconds(seconds));
     json::Creator {
-        subject: token.is_none().then(|| subject.clone()),
-        token: token.clone(),
+        expires_at: expires_at.map(Timestamp::to_rfc3339),
+        subject: owner.token.is_none().then(|| owner.subject.clone()),
+        token: owner.token.clone(),
     }
 }
 
@@ -170,7 +171,7 @@ fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<
     };
     let line = |(stream, link, tail): (&String, &Linked, u64)| json::Link {
         has_pending: Some(tail > link.position()),
-        tail_offset: Some(offset(tail)),
+        tail_offset: Some(link.seen.offset(tail)),
         ..linked(subscription, stream, link)
     };
     links.into_iter().filter(is_listed).map(line).collect()

@@ -11,6 +11,8 @@ pub enum Rules {
     V4,
     /// Cluster version 5: see the methods that test for it.
     V5,
+    /// Cluster version 11: see the methods that test for it.
+    V11,
 }
 
 impl Rules {
@@ -109,5 +111,15 @@ impl Rules {
     #[must_use]
     pub fn adapts_deliveries(self) -> bool {
         self >= Self::V5
+    }
+
+    /// Whether a subscription records when its owner's JWT expires.
+    pub(crate) fn records_expiry(self) -> bool {
+        self >= Self::V11
+    }
+
+    /// Whether a subscription counts the streams that were gone before it had acknowledged them.
+    pub(crate) fn counts_missed_streams(self) -> bool {
+        self >= Self::V11
     }
 }

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use weir_protocol::Offset;
-
 use crate::command::Fence;
 use crate::config::Config;
+use crate::rules::Rules;
 use crate::watch::StreamPosition;
 
 /// A subscription.
@@ -85,6 +84,9 @@ pub struct Subscription {
     /// Warnings about the current request. Never stored.
     #[prost(string, repeated, tag = "24")]
     pub warnings: Vec<String>,
+    /// How many streams expired or were deleted with unacknowledged messages. Needs cluster version 11.
+    #[prost(uint64, tag = "25")]
+    pub missed_streams: u64,
 }
 
 /// The result of an attempt to post a webhook.
@@ -110,6 +112,25 @@ pub struct Owner {
     /// The subject of a JWT, for information.
     #[prost(string, optional, tag = "2")]
     pub subject: Option<String>,
+    /// When that JWT expires, in seconds since 1970. The subscription is suspended from then on.
+    #[prost(uint64, optional, tag = "3")]
+    pub expires_at: Option<u64>,
+}
+
+impl Owner {
+    /// Whether this is a later JWT of the same subject.
+    #[must_use]
+    pub fn renews(&self, earlier: &Self) -> bool {
+        self.subject == earlier.subject && earlier.expires_at.is_some() && self.expires_at > earlier.expires_at
+    }
+
+    /// What the rules store of it.
+    pub(crate) fn stored_by(mut self, rules: Rules) -> Option<Self> {
+        if !rules.records_expiry() {
+            self.expires_at = None;
+        }
+        rules.records_owners().then_some(self)
+    }
 }
 
 /// A request for a worker to process the pending data. Times are in milliseconds of the steady clock.
@@ -272,7 +293,10 @@ impl Linked {
     /// Records a later position of the same incarnation. A cursor that a trim has overtaken moves to the earliest
     /// offset.
     pub fn advance(&mut self, now: &StreamPosition) {
-        self.seen.tail = self.seen.tail.max(now.tail);
+        if now.tail > self.seen.tail {
+            self.seen.tail = now.tail;
+            self.seen.history.clone_from(&now.history);
+        }
         if self.is_overtaken(now) {
             self.trimmed_bytes += now.base - self.position();
             self.seen.base = now.base;
@@ -336,7 +360,7 @@ impl Linked {
     /// The cursor as clients see it.
     #[must_use]
     pub fn acked_offset(&self) -> String {
-        let offset = self.cursor.and_then(Offset::new);
-        offset.map_or_else(|| "-1".to_owned(), |offset| offset.to_string())
+        self.cursor
+            .map_or_else(|| "-1".to_owned(), |cursor| self.seen.offset(cursor))
     }
 }

@@ -3,10 +3,12 @@
 //! A watch is durable and fires once: the next change stores a notification, in the same transaction. The group's
 //! leader delivers it to every watching subscription, and then removes it together with their watches.
 
+use weir_protocol::{History, Offset};
+
 use crate::limits::MAX_TOLD;
 
 /// A stream's incarnation and extent at one moment.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct StreamPosition {
     /// The stream's incarnation: 1 for the first, 0 if it has never existed.
     #[prost(uint64, tag = "1")]
@@ -20,9 +22,24 @@ pub struct StreamPosition {
     /// Where its own data begins: a fork's boundary, or the earliest offset after a trim.
     #[prost(uint64, tag = "4")]
     pub base: u64,
+    /// Its encoded [`History`] from `base` on.
+    #[prost(uint64, repeated, tag = "5")]
+    pub history: Vec<u64>,
 }
 
 impl StreamPosition {
+    /// The tags of the stream's offsets from `base` on.
+    #[must_use]
+    pub fn history(&self) -> History {
+        History::decode(&self.history).unwrap_or_default()
+    }
+
+    /// A position in the stream, as clients see it.
+    pub(crate) fn offset(&self, position: u64) -> String {
+        let offset = Offset::new(position).unwrap_or(Offset::MAX);
+        self.history().label(offset).to_string()
+    }
+
     /// Whether the stream exists.
     #[must_use]
     pub fn exists(&self) -> bool {

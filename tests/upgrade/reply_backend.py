@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import json
 import os
 import sys
@@ -34,7 +35,9 @@ async def model(plan: Json) -> AsyncIterator[Json]:
 async def write(weir: AsyncWeir, plan: Json) -> None:
     name = plan["name"]
     if plan["end"] == "mark":
-        await stop(weir, name, mode="relay")
+        # The packages of 0.1.0 leave a mark only with this option.
+        options = {"mode": "relay"} if "mode" in inspect.signature(stop).parameters else {}
+        await stop(weir, name, **options)
         return
     await respond(
         weir,

@@ -17,7 +17,7 @@ use super::import::{import_from_pb, import_to_pb};
 use super::read::{incarnation_from_pb, incarnation_to_pb};
 use super::{
     Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, offset, payload_from_pb, payload_to_pb,
-    window_from_pb, window_to_pb,
+    requested_offset, window_from_pb, window_to_pb,
 };
 
 /// A proposal without an id and a time.
@@ -145,6 +145,7 @@ fn flatten_precondition(proposal: &mut pb::Proposal) {
         proposal.precondition = Some(pb::Precondition {
             incarnation: conditional.incarnation,
             tail: conditional.tail,
+            tag: None,
         });
         proposal.op = conditional.write.take().and_then(|write| write.op);
     }
@@ -154,13 +155,14 @@ fn precondition_to_pb(precondition: Precondition) -> pb::Precondition {
     pb::Precondition {
         incarnation: precondition.incarnation.map(incarnation_to_pb),
         tail: precondition.tail.map(Offset::position),
+        tag: precondition.tail.and_then(Offset::tag),
     }
 }
 
 fn precondition_from_pb(precondition: pb::Precondition) -> Result<Precondition, Malformed> {
     Ok(Precondition {
         incarnation: precondition.incarnation.map(incarnation_from_pb),
-        tail: maybe_offset(precondition.tail)?,
+        tail: requested_offset(precondition.tail, precondition.tag)?,
     })
 }
 
@@ -199,6 +201,7 @@ fn append_to_pb(append: &command::Append) -> pb::Append {
         content_type: request.content_type.as_ref().map(|given| given.as_str().to_owned()),
         payload: Some(payload_to_pb(&request.payload)),
         close: request.close,
+        epoch: append.epoch,
         stream_seq: request.stream_seq.as_ref().map(|seq| seq.as_str().to_owned()),
         producer: request.producer.as_ref().map(|producer| pb::Producer {
             id: producer.id.to_string(),
@@ -224,6 +227,7 @@ fn append_from_pb(append: pb::Append, is_snapshot: bool) -> Result<Command, Malf
     };
     let mut command = command::Append::new(name, request);
     command.is_snapshot = is_snapshot;
+    command.epoch = append.epoch;
     Ok(command.into())
 }
 

@@ -7,7 +7,7 @@ use weir_protocol::{
     Unmet,
 };
 
-use super::{Malformed, content_type, offset};
+use super::{Malformed, content_type, offset, tag_of, tagged_offset};
 
 /// An error that can be encoded.
 pub(super) trait Failure: Sized {
@@ -113,7 +113,7 @@ impl Failure for CreateError {
             Self::TooLong => failure(9),
             Self::Elsewhere => failure(10),
             Self::ForkTooDeep => failure(11),
-            Self::ForkOffsetTrimmed(earliest) => with_numbers(12, earliest.position(), 0),
+            Self::ForkOffsetTrimmed(earliest) => with_numbers(12, earliest.position(), tag_of(*earliest)),
             Self::Fault(fault) => fault_to_pb(fault),
         }
     }
@@ -131,7 +131,7 @@ impl Failure for CreateError {
             9 => Self::TooLong,
             10 => Self::Elsewhere,
             11 => Self::ForkTooDeep,
-            12 => Self::ForkOffsetTrimmed(offset(failure.a)?),
+            12 => Self::ForkOffsetTrimmed(tagged_offset(failure.a, failure.b)?),
             _ => Self::Fault(fault_from_pb(failure)?),
         })
     }
@@ -142,7 +142,7 @@ impl Failure for AppendError {
         match self {
             Self::NotFound => failure(1),
             Self::Gone => failure(2),
-            Self::Closed { next_offset } => with_numbers(3, next_offset.position(), 0),
+            Self::Closed { next_offset } => with_numbers(3, next_offset.position(), tag_of(*next_offset)),
             Self::ContentTypeMismatch(content_type) => with_text(4, content_type.as_str()),
             Self::StreamSeqRegression => failure(5),
             Self::EpochFenced { current_epoch } => with_numbers(6, *current_epoch, 0),
@@ -158,7 +158,7 @@ impl Failure for AppendError {
             1 => Self::NotFound,
             2 => Self::Gone,
             3 => Self::Closed {
-                next_offset: offset(failure.a)?,
+                next_offset: tagged_offset(failure.a, failure.b)?,
             },
             4 => Self::ContentTypeMismatch(content_type(&failure.text)?),
             5 => Self::StreamSeqRegression,
@@ -181,7 +181,7 @@ impl Failure for Unmet {
         match self {
             Self::Incarnation(None) => failure(1),
             Self::Incarnation(Some(current)) => with_numbers(2, current.id, current.created_at.as_millis()),
-            Self::Tail(tail) => with_numbers(3, tail.position(), 0),
+            Self::Tail(tail) => with_numbers(3, tail.position(), tag_of(*tail)),
             Self::Unsupported => failure(4),
         }
     }
@@ -193,7 +193,7 @@ impl Failure for Unmet {
                 id: failure.a,
                 created_at: Timestamp::from_millis(failure.b),
             })),
-            3 => Self::Tail(offset(failure.a)?),
+            3 => Self::Tail(tagged_offset(failure.a, failure.b)?),
             4 => Self::Unsupported,
             _ => return Err(Malformed),
         })
@@ -233,7 +233,8 @@ impl Failure for ReadError {
             Self::OffsetBeyondTail => failure(3),
             Self::OffsetInvalid => failure(4),
             Self::Elsewhere => failure(5),
-            Self::OffsetTrimmed(earliest) => with_numbers(6, earliest.position(), 0),
+            Self::OtherHistory => failure(7),
+            Self::OffsetTrimmed(earliest) => with_numbers(6, earliest.position(), tag_of(*earliest)),
             Self::Fault(fault) => fault_to_pb(fault),
         }
     }
@@ -245,7 +246,8 @@ impl Failure for ReadError {
             3 => Self::OffsetBeyondTail,
             4 => Self::OffsetInvalid,
             5 => Self::Elsewhere,
-            6 => Self::OffsetTrimmed(offset(failure.a)?),
+            7 => Self::OtherHistory,
+            6 => Self::OffsetTrimmed(tagged_offset(failure.a, failure.b)?),
             _ => Self::Fault(fault_from_pb(failure)?),
         })
     }

@@ -5,14 +5,15 @@ use weir_protocol::{ForkRequest, Offset, ReadError, Timestamp};
 use weir_storage::command::{Retain, RetainSource};
 use weir_storage::{Boundary, Fetched, Reference, RemoteRange, ResolvedOrigin, Retained};
 
-use super::failure::{Failure as _, maybe_offset};
+use super::failure::Failure as _;
 use super::read::{run_from_pb, run_to_pb};
-use super::{Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, offset};
+use super::{Malformed, content_type, history, lifetime_from_pb, lifetime_to_pb, name, offset, requested_offset};
 
 pub(super) fn fork_to_pb(fork: &ForkRequest, origin: Option<&ResolvedOrigin>) -> pb::Fork {
     let mut message = pb::Fork {
         source: fork.source.to_string(),
         offset: fork.offset.map(Offset::position),
+        tag: fork.offset.and_then(Offset::tag),
         sub_offset: fork.sub_offset,
         ..pb::Fork::default()
     };
@@ -28,7 +29,7 @@ pub(super) fn fork_to_pb(fork: &ForkRequest, origin: Option<&ResolvedOrigin>) ->
 pub(super) fn fork_from_pb(fork: &pb::Fork) -> Result<ForkRequest, Malformed> {
     Ok(ForkRequest {
         source: name(&fork.source)?,
-        offset: maybe_offset(fork.offset)?,
+        offset: requested_offset(fork.offset, fork.tag)?,
         sub_offset: fork.sub_offset,
     })
 }
@@ -115,6 +116,7 @@ pub(super) fn retained_to_pb(retained: &Retained) -> pb::Retained {
         inherited_lifetime: retained.inherited_lifetime,
         depth: retained.depth,
         earliest: 0,
+        history: retained.history.encode(),
     }
 }
 
@@ -126,6 +128,7 @@ pub(super) fn retained_from_pb(retained: pb::Retained) -> Result<Retained, Malfo
         lifetime: lifetime_from_pb(retained.lifetime.as_ref())?,
         inherited_lifetime: retained.inherited_lifetime,
         depth: retained.depth,
+        history: history(&retained.history)?,
     })
 }
 

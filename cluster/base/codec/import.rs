@@ -7,7 +7,7 @@ use weir_storage::command::Import;
 
 use super::read::{incarnation_from_pb, incarnation_to_pb};
 use super::{
-    Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, offset, payload_from_pb, payload_to_pb,
+    Malformed, content_type, history, lifetime_from_pb, lifetime_to_pb, name, offset, payload_from_pb, payload_to_pb,
     window_from_pb, window_to_pb,
 };
 
@@ -28,6 +28,9 @@ pub(super) fn import_to_pb(name: &StreamName, part: &Part) -> pb::Import {
         is_snapshot: part.is_snapshot,
         is_last: part.is_last,
         close: part.close,
+        history: part.history.as_ref().map(|history| pb::History {
+            numbers: history.encode(),
+        }),
     }
 }
 
@@ -43,5 +46,6 @@ pub(super) fn import_from_pb(import: pb::Import) -> Result<Import, Malformed> {
     part.is_snapshot = import.is_snapshot;
     part.is_last = import.is_last;
     part.close = import.close;
+    part.history = import.history.map(|source| history(&source.numbers)).transpose()?;
     Ok(Import::new(name(&import.name)?, part))
 }

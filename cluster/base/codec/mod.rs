@@ -30,7 +30,9 @@ pub(crate) use read::{
 pub(crate) use reply::{reply_from_pb, reply_to_pb, restore_kind};
 
 use weir_proto::entry as pb;
-use weir_protocol::{ContentType, Lengths, Lifetime, Offset, Payload, Retention, StreamName, Timestamp, Window};
+use weir_protocol::{
+    ContentType, History, Lengths, Lifetime, Offset, Payload, Retention, StreamName, Timestamp, Window,
+};
 
 /// A message that no Weir node would send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -49,6 +51,24 @@ fn name(text: &str) -> Result<StreamName, Malformed> {
 
 fn offset(position: u64) -> Result<Offset, Malformed> {
     Offset::new(position).ok_or(Malformed)
+}
+
+/// The tag of an offset in a result. Streams from before cluster version 11 have 0, which is not encoded.
+fn tag_of(offset: Offset) -> u64 {
+    offset.tag().unwrap_or(0)
+}
+
+fn tagged_offset(position: u64, tag: u64) -> Result<Offset, Malformed> {
+    Ok(offset(position)?.with_tag(Some(tag)))
+}
+
+/// An offset in a request. One without a tag counts in any history.
+fn requested_offset(position: Option<u64>, tag: Option<u64>) -> Result<Option<Offset>, Malformed> {
+    position.map(|position| Ok(offset(position)?.with_tag(tag))).transpose()
+}
+
+fn history(numbers: &[u64]) -> Result<History, Malformed> {
+    History::decode(numbers).ok_or(Malformed)
 }
 
 fn content_type(text: &str) -> Result<ContentType, Malformed> {

@@ -2,23 +2,25 @@
 
 use weir_proto::entry as pb;
 use weir_protocol::{
-    Consistency, Described, Fault, HeadError, Incarnation, Lengths, ListPage, ListRequest, Read, ReadError, ReadFrom,
-    ReadResult, Run, StreamMetadata, StreamName, StreamSummary, Timestamp,
+    Consistency, Described, Fault, HeadError, Incarnation, Lengths, ListPage, ListRequest, Offset, Read, ReadError,
+    ReadFrom, ReadResult, Run, StreamMetadata, StreamName, StreamSummary, Timestamp,
 };
 
 use super::failure::{Failure as _, maybe_offset};
 use super::{
-    Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, offset, payload_from_pb, window_from_pb,
-    window_to_pb,
+    Malformed, content_type, history, lifetime_from_pb, lifetime_to_pb, name, offset, payload_from_pb,
+    requested_offset, window_from_pb, window_to_pb,
 };
 
 pub(crate) fn read_to_pb(name: &StreamName, read: &Read) -> pb::ReadRequest {
+    let from = match read.from {
+        ReadFrom::At(offset) => Some(offset),
+        ReadFrom::Start | ReadFrom::Now => None,
+    };
     pb::ReadRequest {
         name: name.to_string(),
-        offset: match read.from {
-            ReadFrom::At(offset) => Some(offset.position()),
-            ReadFrom::Start | ReadFrom::Now => None,
-        },
+        offset: from.map(Offset::position),
+        tag: from.and_then(Offset::tag),
         now: read.from == ReadFrom::Now,
         max_bytes: read.max_bytes,
         eventual: read.consistency == Consistency::Eventual,
@@ -29,7 +31,7 @@ pub(crate) fn read_to_pb(name: &StreamName, read: &Read) -> pb::ReadRequest {
 /// # Errors
 /// [`Malformed`] if the request is invalid.
 pub(crate) fn read_from_pb(request: &pb::ReadRequest) -> Result<(StreamName, Read), Malformed> {
-    let from = match (maybe_offset(request.offset)?, request.now) {
+    let from = match (requested_offset(request.offset, request.tag)?, request.now) {
         (Some(offset), false) => ReadFrom::At(offset),
         (None, false) => ReadFrom::Start,
         (None, true) => ReadFrom::Now,
@@ -65,6 +67,7 @@ pub(crate) fn read_response_to_pb(response: Result<Described<ReadResult>, ReadEr
         Ok(Described { value: result, .. }) => Reply::Result(pb::ReadResult {
             incarnation: Some(incarnation_to_pb(result.incarnation)),
             content_type: result.content_type.to_string(),
+            history: result.history.encode(),
             start: result.start.position(),
             next_offset: result.next_offset.position(),
             at_tail: result.at_tail,
@@ -93,19 +96,21 @@ pub(crate) fn read_response_from_pb(
     stream.writer_timeout = reply.writer_timeout;
     stream.is_abandoned = reply.is_abandoned;
     let result = match reply.reply.ok_or(Malformed)? {
-        Reply::Result(result) => Ok(ReadResult {
-            incarnation: incarnation_from_pb(result.incarnation.ok_or(Malformed)?),
-            content_type: content_type(&result.content_type)?,
-            start: offset(result.start)?,
-            next_offset: offset(result.next_offset)?,
-            at_tail: result.at_tail,
-            closed: result.closed,
-            ttl_deadline: result.ttl_deadline.map(Timestamp::from_millis),
-            runs: result.runs.into_iter().map(run_from_pb).collect::<Result<_, _>>()?,
-        }),
-        Reply::Failed(failure) => Err(ReadError::from_pb(&failure)?),
+        Reply::Result(result) => result,
+        Reply::Failed(failure) => return Ok(Err(ReadError::from_pb(&failure)?)),
     };
-    Ok(result.map(|value| stream.with(value)))
+    let history = history(&result.history)?;
+    Ok(Ok(stream.labelled(&history).with(ReadResult {
+        incarnation: incarnation_from_pb(result.incarnation.ok_or(Malformed)?),
+        content_type: content_type(&result.content_type)?,
+        start: history.label(offset(result.start)?),
+        next_offset: history.label(offset(result.next_offset)?),
+        history,
+        at_tail: result.at_tail,
+        closed: result.closed,
+        ttl_deadline: result.ttl_deadline.map(Timestamp::from_millis),
+        runs: result.runs.into_iter().map(run_from_pb).collect::<Result<_, _>>()?,
+    })))
 }
 
 pub(super) fn run_to_pb(run: Run) -> pb::Payload {
@@ -143,6 +148,7 @@ fn metadata_to_pb(metadata: &StreamMetadata) -> pb::Metadata {
         content_type: metadata.content_type.to_string(),
         lifetime: Some(lifetime_to_pb(metadata.lifetime)),
         next_offset: metadata.next_offset.position(),
+        history: metadata.history.encode(),
         closed: metadata.closed,
         total_bytes: metadata.total_bytes,
         message_count: metadata.message_count,
@@ -154,15 +160,17 @@ fn metadata_to_pb(metadata: &StreamMetadata) -> pb::Metadata {
 }
 
 fn metadata_from_pb(metadata: &pb::Metadata) -> Result<StreamMetadata, Malformed> {
+    let history = history(&metadata.history)?;
     let fork = match &metadata.fork_source {
-        Some(source) => Some((name(source)?, offset(metadata.fork_offset)?)),
+        Some(source) => Some((name(source)?, history.label(offset(metadata.fork_offset)?))),
         None => None,
     };
     Ok(StreamMetadata {
         incarnation: incarnation_from_pb(metadata.incarnation.ok_or(Malformed)?),
         content_type: content_type(&metadata.content_type)?,
         lifetime: lifetime_from_pb(metadata.lifetime.as_ref())?,
-        next_offset: offset(metadata.next_offset)?,
+        next_offset: history.label(offset(metadata.next_offset)?),
+        history,
         closed: metadata.closed,
         total_bytes: metadata.total_bytes,
         message_count: metadata.message_count,
@@ -187,6 +195,8 @@ pub(crate) fn head_response_to_pb(response: &Result<Described<StreamMetadata>, H
         reply: Some(reply),
         window,
         snapshot,
+        own_retain_bytes: described.and_then(|described| described.own_retention.bytes),
+        own_retain_seconds: described.and_then(|described| described.own_retention.seconds),
         writer_timeout: described.and_then(|described| described.writer_timeout),
         is_abandoned: described.is_some_and(|described| described.is_abandoned),
     }
@@ -201,11 +211,13 @@ pub(crate) fn head_response_from_pb(
     let mut stream = Described::new((), window_from_pb(reply.window)?, maybe_offset(reply.snapshot)?);
     stream.writer_timeout = reply.writer_timeout;
     stream.is_abandoned = reply.is_abandoned;
+    stream.own_retention.bytes = reply.own_retain_bytes;
+    stream.own_retention.seconds = reply.own_retain_seconds;
     let result = match reply.reply.ok_or(Malformed)? {
         Reply::Metadata(metadata) => Ok(metadata_from_pb(&metadata)?),
         Reply::Failed(failure) => Err(HeadError::from_pb(&failure)?),
     };
-    Ok(result.map(|value| stream.with(value)))
+    Ok(result.map(|value| stream.labelled(&value.history).with(value)))
 }
 
 pub(crate) fn list_response_to_pb(response: Result<ListPage, Fault>) -> pb::ListReply {

@@ -15,7 +15,7 @@ use weir_storage::command::{Command, Expired, Refusal, Reply, Target, WriteReply
 use super::failure::{Failure, fault_to_pb};
 use super::fork::{retained_from_pb, retained_to_pb};
 use super::read::{incarnation_from_pb, incarnation_to_pb};
-use super::{Malformed, content_type, offset};
+use super::{Malformed, content_type, offset, tag_of, tagged_offset};
 
 const BLANK: pb::Blank = pb::Blank {};
 
@@ -82,6 +82,7 @@ fn created_to_pb(created: &Created) -> Tag {
         existed: created.status == CreateStreamResult::AlreadyExists,
         content_type: created.content_type.to_string(),
         next_offset: created.next_offset.position(),
+        tag: tag_of(created.next_offset),
         closed: created.closed,
     })
 }
@@ -89,6 +90,7 @@ fn created_to_pb(created: &Created) -> Tag {
 fn appended_to_pb(appended: &Appended) -> Tag {
     Tag::Appended(pb::Appended {
         next_offset: appended.next_offset.position(),
+        tag: tag_of(appended.next_offset),
         closed: appended.closed,
         producer: appended.producer.map(|ack| pb::Ack {
             epoch: ack.epoch,
@@ -101,6 +103,7 @@ fn appended_to_pb(appended: &Appended) -> Tag {
 fn imported_to_pb(imported: &Imported) -> Tag {
     Tag::Appended(pb::Appended {
         next_offset: imported.next_offset.position(),
+        tag: tag_of(imported.next_offset),
         closed: imported.is_finished,
         producer: None,
     })
@@ -161,14 +164,14 @@ fn created_from_pb(created: &pb::Created) -> Result<Created, Malformed> {
             CreateStreamResult::Created
         },
         content_type: content_type(&created.content_type)?,
-        next_offset: offset(created.next_offset)?,
+        next_offset: tagged_offset(created.next_offset, created.tag)?,
         closed: created.closed,
     })
 }
 
 fn appended_from_pb(appended: &pb::Appended) -> Result<Appended, Malformed> {
     Ok(Appended {
-        next_offset: offset(appended.next_offset)?,
+        next_offset: tagged_offset(appended.next_offset, appended.tag)?,
         closed: appended.closed,
         producer: appended.producer.map(|ack| ProducerAck {
             epoch: ack.epoch,

@@ -61,6 +61,7 @@ fn reference() -> Reference {
 
 fn retained() -> Retained {
     Retained {
+        history: weir_protocol::History::default(),
         reference: reference(),
         base: offset(10),
         content_type: content_type(),

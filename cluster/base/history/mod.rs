@@ -24,7 +24,7 @@ mod runs;
 mod tests;
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -56,6 +56,7 @@ pub(crate) struct Standing {
     /// These two sum up `state` for every request.
     is_idle: AtomicBool,
     refuses_clients: AtomicBool,
+    epoch: AtomicU32,
     /// Signalled when the summaries, the verdict or the history may have changed.
     changed: watch::Sender<()>,
     /// Notified when a node of a later history has been heard of.
@@ -235,6 +236,11 @@ impl Standing {
         self.state.lock().history
     }
 
+    /// The lower half of the cluster's epoch, which is random after each restore and recovery.
+    pub(crate) fn epoch(&self) -> u32 {
+        self.epoch.load(Ordering::Acquire)
+    }
+
     /// Whether the cluster has authentication, and this node has none.
     pub(crate) fn lacks_auth(&self) -> bool {
         self.state.lock().rules.lacks_auth
@@ -247,6 +253,7 @@ impl Standing {
 
     /// Takes from the meta group's state whether the node may serve.
     pub(crate) fn follow(&self, meta: &MetaState, has_auth: bool) {
+        self.epoch.store(meta.epoch() as u32, Ordering::Release);
         let lacks_auth = !has_auth && meta.auth() == Auth::Required;
         self.change(|state| {
             if lacks_auth && !state.rules.lacks_auth {

@@ -88,7 +88,7 @@ impl Forks {
             ReadError::NotFound => CreateError::SourceNotFound,
             ReadError::Gone => CreateError::SourceGone,
             ReadError::OffsetBeyondTail => CreateError::ForkOffsetBeyondTail,
-            ReadError::OffsetInvalid => CreateError::ForkOffsetInvalid,
+            ReadError::OffsetInvalid | ReadError::OtherHistory => CreateError::ForkOffsetInvalid,
             ReadError::OffsetTrimmed(earliest) => CreateError::ForkOffsetTrimmed(earliest),
             ReadError::Elsewhere => SOURCE_RECREATED.into(),
             ReadError::Fault(fault) => fault.into(),

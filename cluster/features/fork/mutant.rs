@@ -36,6 +36,7 @@ impl Forks {
         let Boundary { source_id, base } = self.boundary(client, &request).await?;
         let (fork_id, _) = uuid::Uuid::new_v4().as_u64_pair();
         let retained = Retained {
+            history: weir_protocol::History::default(),
             reference: Reference {
                 fork_id,
                 retained_at: self.router.group(name)?.reader.ask_steady(client).await?,

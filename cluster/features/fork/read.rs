@@ -68,7 +68,9 @@ impl Forks {
         let inherited = group.reader.inherited(client, name, read).await?;
         let described = inherited.with(());
         let inherited = inherited.value;
-        let start = read.from.offset_in(described.window.earliest, inherited.tail)?;
+        let start = read
+            .from
+            .offset_in(&inherited.history, described.window.earliest, inherited.tail)?;
         if start >= inherited.place.until {
             // A trim has passed the inherited part meanwhile.
             return group
@@ -93,6 +95,7 @@ impl Forks {
         }
         let mut result = ReadResult {
             incarnation: inherited.incarnation,
+            history: inherited.history,
             content_type: inherited.content_type,
             start,
             runs: Vec::new(),
@@ -125,6 +128,7 @@ impl Forks {
                         ..
                     } = **rest;
                     result.closed = closed;
+                    result.history = rest.history.clone();
                     if partial.try_add(rest.map(|rest| rest.value.runs), next_offset) {
                         result.at_tail = at_tail;
                     }
@@ -134,7 +138,7 @@ impl Forks {
                 Err(error) => return Err(error),
             }
         }
-        result.next_offset = partial.at;
+        result.next_offset = result.history.label(partial.at);
         Ok(partial.runs.map(|runs| described.with(ReadResult { runs, ..result })))
     }
 

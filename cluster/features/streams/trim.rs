@@ -4,7 +4,7 @@ use weir_budget::Client;
 use weir_protocol::reason::FaultReason;
 use weir_protocol::{
     Consistency, HeadError, Offset, Precondition, Read, ReadError, ReadFrom, StreamName, TrimError, Unmet, WriteError,
-    WriteResult,
+    WriteResult, Written,
 };
 use weir_storage::command::Trim;
 
@@ -33,8 +33,11 @@ pub(crate) async fn trim(
         return Err(WriteError::Unmet(Unmet::Incarnation(incarnation)));
     }
     let mut before = before
-        .offset_in(Offset::ZERO, stream.next_offset)
-        .map_err(|_| TrimError::OffsetBeyondTail)?;
+        .offset_in(&stream.history, Offset::ZERO, stream.next_offset)
+        .map_err(|error| match error {
+            ReadError::OtherHistory => TrimError::OffsetInvalid,
+            _ => TrimError::OffsetBeyondTail,
+        })?;
     if stream.content_type.is_json() && before < stream.next_offset {
         check_boundary(client, streams, name, before).await?;
     } else if !stream.content_type.is_sse_text() && stream.window.earliest < before && before < stream.next_offset {
@@ -63,7 +66,10 @@ pub(crate) async fn trim(
         Err(WriteError::Unmet(Unmet::Incarnation(_))) if precondition.incarnation.is_none() => {
             Err(TrimError::NotFound.into())
         }
-        result => result,
+        result => result.map(|written| Written {
+            result: stream.history.label(written.result),
+            ..written
+        }),
     }
 }
 
@@ -84,7 +90,7 @@ async fn check_boundary(
         Err(ReadError::NotFound) => Err(TrimError::NotFound),
         Err(ReadError::Gone) => Err(TrimError::Gone),
         Err(ReadError::OffsetBeyondTail) => Err(TrimError::OffsetBeyondTail),
-        Err(ReadError::OffsetInvalid) => Err(TrimError::OffsetInvalid),
+        Err(ReadError::OffsetInvalid | ReadError::OtherHistory) => Err(TrimError::OffsetInvalid),
         Err(ReadError::Elsewhere) => Err(FaultReason::Recreated.fault().into()),
         Err(ReadError::Fault(fault)) => Err(fault.into()),
     }

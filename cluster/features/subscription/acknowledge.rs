@@ -22,7 +22,8 @@ struct AckRequest<'a> {
     id: &'a str,
     fence: Fence,
     is_callback: bool,
-    ack_count: usize,
+    /// All of them, with the tags that the command does not keep.
+    offsets: &'a [(StreamName, Offset)],
 }
 
 impl Service {
@@ -38,17 +39,17 @@ impl Service {
         if !report.done && token.expires_at.is_some_and(|end| self.wall_seconds() >= end) {
             return Err(Refusal::new(Code::TokenInvalid, "the token or JWT that claimed the wake has expired").into());
         }
-        let ack = |(stream, offset): (StreamName, Offset)| Ack {
+        let ack = |(stream, offset): &(StreamName, Offset)| Ack {
             stream: stream.to_string(),
             position: offset.position(),
         };
         let fence = token.fence;
-        let mut acks: Vec<Ack> = report.acks.into_iter().map(ack).collect();
+        let mut acks: Vec<Ack> = report.acks.iter().map(ack).collect();
         let request = AckRequest {
             id,
             fence,
             is_callback,
-            ack_count: acks.len(),
+            offsets: &report.acks,
         };
         if acks.len() <= MAX_WAKE_STREAMS {
             return self.apply_acks(&request, &acks, report.done).await;
@@ -103,7 +104,7 @@ impl Service {
         let (mut subscription, pending) = found.ok_or_else(|| missing(request.id))?;
         // A worker must be able to acknowledge all that its wake names.
         let limit = MAX_STREAMS.max(subscription.link_count());
-        if request.ack_count > limit {
+        if request.offsets.len() > limit {
             return Err(Refusal::new(Code::InvalidRequest, format!("acks may have at most {limit} items")).into());
         }
         subscription.check_worker(&request.fence, request.is_callback)?;
@@ -129,7 +130,7 @@ impl Service {
         let seen = self
             .positions(streams.into_iter().collect(), Some(&subscription), Policy::Required)
             .await?;
-        self.check_boundaries(&mut subscription, acks, &seen).await?;
+        self.check_boundaries(&mut subscription, request, acks, &seen).await?;
         let acknowledge = Acknowledge {
             fence: request.fence.clone(),
             acks: acks.to_vec(),
@@ -181,19 +182,20 @@ impl Service {
         Ok(token)
     }
 
-    /// Rejects acks whose offset is malformed or inside a JSON message, since reading could not resume there.
+    /// Rejects acks whose offset is malformed, from another history or inside a JSON message, since reading could not resume there.
     async fn check_boundaries(
         &self,
         subscription: &mut Held<Subscription>,
+        request: &AckRequest<'_>,
         acks: &[Ack],
         seen: &StreamPositions,
     ) -> Result<(), SubscriptionFailure> {
-        let refused = |ack: &Ack| {
-            let text = format!("the offset for '{}' was not returned by that stream", ack.stream);
+        let refused = |stream: &str| {
+            let text = format!("the offset for '{stream}' was not returned by that stream");
             SubscriptionFailure::from(Refusal::new(Code::InvalidOffset, text))
         };
         if let Some(ack) = acks.iter().find(|ack| ack.position == Offset::MAX.position()) {
-            return Err(refused(ack));
+            return Err(refused(&ack.stream));
         }
         // The state machine drops the acks of re-created streams, wherever they point.
         let is_same_incarnation = |(stream, current): &(&String, &StreamPosition)| {
@@ -201,16 +203,22 @@ impl Service {
             link.recreated_in != Some(subscription.generation)
                 && [0, current.incarnation].contains(&link.seen.incarnation)
         };
-        let tails: BTreeMap<&String, u64> = seen
-            .pairs()
-            .filter(is_same_incarnation)
-            .map(|(stream, seen)| (stream, seen.tail))
-            .collect();
+        let current = BTreeMap::from_iter(
+            seen.pairs()
+                .filter(is_same_incarnation)
+                .map(|(stream, seen)| (stream.as_str(), seen)),
+        );
+        for (stream, offset) in request.offsets {
+            // No cursor lies before the base.
+            let is_foreign = |seen: &&StreamPosition| offset.position() > seen.base && !seen.history().admits(*offset);
+            if current.get(stream.as_str()).is_some_and(is_foreign) {
+                return Err(refused(stream.as_str()));
+            }
+        }
         // The start and the tail are always message boundaries.
         let is_inside = |ack: &&Ack| {
-            tails
-                .get(&ack.stream)
-                .is_some_and(|tail| (1..*tail).contains(&ack.position))
+            let seen = current.get(ack.stream.as_str());
+            seen.is_some_and(|seen| (1..seen.tail).contains(&ack.position))
         };
         let inside: Vec<Ack> = acks.iter().filter(is_inside).cloned().collect();
         if !inside.is_empty() {
@@ -225,7 +233,7 @@ impl Service {
                 renews: false,
             };
             match Box::pin(self.streams().read(&self.client, &name_of(&ack.stream)?, read)).await {
-                Err(ReadError::OffsetInvalid) => Err(refused(&ack)),
+                Err(ReadError::OffsetInvalid) => Err(refused(&ack.stream)),
                 Err(ReadError::Fault(fault)) => Err(fault.into()),
                 _ => Ok(()),
             }

@@ -19,7 +19,7 @@ use crate::base::limits::LEFTOVERS_TIMEOUT;
 fn spelled(streams: &[String], seen: &[StreamPosition], spellings: BTreeMap<String, String>) -> StreamPositions {
     let all = streams.iter().zip(seen);
     let spelled = all.filter(|(stream, _)| spellings.contains_key(*stream));
-    let positions: StreamPositions = spelled.map(|(stream, seen)| (stream.clone(), *seen)).collect();
+    let positions: StreamPositions = spelled.map(|(stream, seen)| (stream.clone(), seen.clone())).collect();
     StreamPositions { spellings, ..positions }
 }
 
@@ -46,10 +46,11 @@ impl Service {
             self.check_url(config.webhook_url.as_deref()).await?;
         }
         let base_url = self.base_url_to_store(base_url, existing.as_deref());
-        // Repeating the create with sufficient permissions resumes a suspended subscription.
-        let takes_over = existing
-            .as_ref()
-            .is_some_and(|existing| self.suspended(existing).is_some());
+        // Repeating the create with sufficient permissions resumes a suspended subscription, and a later JWT extends it.
+        let takes_over = existing.as_ref().is_some_and(|existing| {
+            let owners = owner.as_ref().zip(existing.owner.as_ref());
+            self.suspended(existing).is_some() || owners.is_some_and(|(new, old)| new.renews(old))
+        });
         let mut seen = Vec::new();
         if existing.is_none() {
             seen = self

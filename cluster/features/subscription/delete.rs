@@ -16,7 +16,9 @@ impl Service {
         }
         self.unregister_pattern(&subscription).await;
         let watched = subscription.links.iter().filter(|(_, link)| link.watched);
-        let watched = watched.map(|(stream, link)| (stream.clone(), link.seen)).collect();
+        let watched = watched
+            .map(|(stream, link)| (stream.clone(), link.seen.clone()))
+            .collect();
         self.unwatch(&subscription, watched).await;
         Ok(())
     }

@@ -105,7 +105,7 @@ impl Service {
                 if deleted.contains(&(watcher.id.clone(), watcher.number)) {
                     let cancellation = Notification {
                         stream: stream.clone(),
-                        seen: watcher.seen,
+                        seen: watcher.seen.clone(),
                         watchers: vec![watcher],
                         is_whole: false,
                     };
@@ -163,7 +163,7 @@ impl Service {
                 .positions(Vec::from_iter(names), Some(&subscription), Policy::Required)
                 .await?;
             let gone = positions.pairs().filter(|(_, position)| !position.exists());
-            let gone: StreamPositions = gone.map(|(name, position)| (name.clone(), *position)).collect();
+            let gone: StreamPositions = gone.map(|(name, position)| (name.clone(), position.clone())).collect();
             if gone.streams.is_empty() {
                 break;
             }

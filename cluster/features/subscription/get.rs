@@ -93,7 +93,9 @@ impl Service {
     /// changes are not reported during a wake.
     async fn describe(&self, subscriptions: &mut [Subscription], consistency: Consistency) {
         for subscription in &mut *subscriptions {
-            subscription.suspended = self.suspended(subscription);
+            let is_held = subscription.config.is_webhook() && self.states.borrow().is_copy();
+            let held = is_held.then(|| "the cluster is a copy, and sends no webhooks until it is promoted".to_owned());
+            subscription.suspended = self.suspended(subscription).or(held);
             self.resolve_base_url(subscription);
         }
         // The positions of streams need a quorum.

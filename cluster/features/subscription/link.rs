@@ -79,7 +79,8 @@ impl Service {
         let link = subscription.links.get(stream.as_str());
         let is_watched_and_deleted = |link: &&Linked| link.watched && link.seen.incarnation > 0 && link.seen.gone;
         if let Some(link) = link.filter(is_watched_and_deleted) {
-            self.unwatch(&subscription, vec![(stream.to_string(), link.seen)]).await;
+            self.unwatch(&subscription, vec![(stream.to_string(), link.seen.clone())])
+                .await;
         }
         Ok(())
     }

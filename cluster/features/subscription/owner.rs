@@ -19,12 +19,16 @@ impl Service {
     /// Returns why a subscription is suspended, if it is. Its wakes are then neither delivered nor claimable. Only the
     /// loaded links are checked.
     pub(super) fn suspended(&self, subscription: &Subscription) -> Option<String> {
-        let name = subscription.owner.as_ref()?.token.as_ref()?;
+        let owner = subscription.owner.as_ref()?;
+        let now = self.wall_seconds();
+        if owner.expires_at.is_some_and(|end| now >= end) {
+            return Some("the JWT that created it has expired; repeat the create to resume it".to_owned());
+        }
+        let name = owner.token.as_ref()?;
         let state = self.states.borrow();
         let Some(token) = state.tokens().get(name) else {
             return Some(format!("the token '{name}' that created it was revoked"));
         };
-        let now = self.wall_seconds();
         if token.expires_at.is_some_and(|end| now >= end) {
             return Some(format!("the token '{name}' that created it has expired"));
         }

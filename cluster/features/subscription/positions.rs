@@ -11,11 +11,13 @@ use crate::base::limits::{OPTIONAL_READ_TIMEOUT, SUBSCRIPTION_STEPS_IN_FLIGHT};
 
 /// A stream's metadata in the form that subscriptions keep.
 pub(crate) fn seen(metadata: &StreamMetadata) -> StreamPosition {
+    let base = metadata.next_offset.position().saturating_sub(metadata.total_bytes);
     StreamPosition {
         incarnation: metadata.incarnation.id,
         tail: metadata.next_offset.position(),
         gone: false,
-        base: metadata.next_offset.position().saturating_sub(metadata.total_bytes),
+        base,
+        history: metadata.history.since(base).encode(),
     }
 }
 
@@ -94,7 +96,8 @@ impl Service {
         stream: String,
         linked_to: Option<&Subscription>,
     ) -> Result<(String, StreamPosition), SubscriptionFailure> {
-        let link = linked_to.and_then(|subscription| Some((subscription, subscription.links.get(&stream)?.seen)));
+        let link =
+            linked_to.and_then(|subscription| Some((subscription, subscription.links.get(&stream)?.seen.clone())));
         let position = match self
             .streams()
             .head(&self.client, &name_of(&stream)?, Consistency::Linearizable)
@@ -104,9 +107,10 @@ impl Service {
             Err(HeadError::Fault(fault)) => return Err(fault.into()),
             Err(HeadError::NotFound | HeadError::Gone) => match link {
                 // An earlier read may still renew an expired stream. Only its state machine knows that it is gone.
-                Some((subscription, known)) if known.exists() => {
-                    self.watch_one(subscription, &stream, known).await?.unwrap_or(known)
-                }
+                Some((subscription, known)) if known.exists() => self
+                    .watch_one(subscription, &stream, known.clone())
+                    .await?
+                    .unwrap_or(known),
                 _ => StreamPosition::default(),
             },
         };

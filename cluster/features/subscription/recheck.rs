@@ -26,7 +26,7 @@ impl Service {
         let StreamPositions { streams, seen, .. } = positions.unwrap_or_default();
         let needs_update = |(stream, current): &(String, StreamPosition)| {
             let link = &subscription.links[stream];
-            let known = link.seen;
+            let known = &link.seen;
             match before {
                 _ if link.is_overtaken(current) => true,
                 Before::Delivery => current.gone || known.incarnation < current.incarnation,

@@ -118,7 +118,7 @@ impl Service {
         let change = Notify {
             number: watcher.number,
             stream: notification.stream.clone(),
-            seen: notification.seen,
+            seen: notification.seen.clone(),
             is_match: watcher.matched.is_some(),
         };
         match self.command(&watcher.id, Action::Notify(change)).await {

@@ -27,7 +27,7 @@ impl Service {
         streams: Vec<(String, StreamPosition)>,
     ) -> Result<(), SubscriptionFailure> {
         let watches = stream::iter(streams).map(async |(stream, known)| {
-            let result = self.watch_one(subscription, &stream, known).await;
+            let result = self.watch_one(subscription, &stream, known.clone()).await;
             (stream, known, result)
         });
         let results: Vec<_> = watches.buffer_unordered(SUBSCRIPTION_STEPS_IN_FLIGHT).collect().await;
@@ -80,8 +80,8 @@ impl Service {
             stream::iter(streams).for_each_concurrent(SUBSCRIPTION_STEPS_IN_FLIGHT, async |(stream, seen)| {
                 let notification = Notification {
                     stream: stream.clone(),
+                    watchers: vec![watcher(subscription, seen.clone())],
                     seen,
-                    watchers: vec![watcher(subscription, seen)],
                     // Other subscriptions may be watching the stream.
                     is_whole: false,
                 };

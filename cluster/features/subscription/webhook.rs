@@ -51,6 +51,10 @@ impl Service {
 
     /// Starts the webhooks that are due. Returns the delay until the next one is.
     pub(super) async fn post_due(self: &Arc<Self>, group: &Arc<Group>) -> Result<Duration, SubscriptionFailure> {
+        // The receivers belong to the original, which may still be running.
+        if self.states.borrow().is_copy() {
+            return Ok(SUBSCRIPTION_INTERVAL);
+        }
         let now = group.host.now().steady.as_millis();
         let in_flight = Arc::clone(&self.in_flight);
         let may_begin = move |entry: &QueueEntry| in_flight.may_begin(entry);

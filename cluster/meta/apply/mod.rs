@@ -80,6 +80,7 @@ impl MetaState {
             Command::RevokeToken(name) => drop(self.tokens.remove(&name)),
             Command::SetAuth { from, to } => self.set_auth(from, to),
             Command::SetEpoch(epoch) => self.epoch = epoch,
+            Command::SetCopy(is_copy) => self.is_copy = is_copy,
             Command::RecordBackup(at) => self.backed_up_at = at,
             Command::RecordPoint(point) => self.record_point(point),
             Command::FinishRecoveryStep(step) => self.finish_step(step),

@@ -57,6 +57,7 @@ impl From<&Command> for pb::Command {
             Command::CreateToken { name, token } => Kind::CreateToken(token_message(name, token)),
             Command::UpdateToken { name, token } => Kind::UpdateToken(token_message(name, token)),
             Command::RevokeToken(name) => Kind::RevokeToken(name.clone()),
+            Command::SetCopy(is_copy) => Kind::SetCopy(*is_copy),
             Command::SetEpoch(epoch) => Kind::SetEpoch(*epoch),
             Command::RecordBackup(at) => Kind::RecordBackup(*at),
             Command::RecordPoint(point) => Kind::RecordPoint(*point),
@@ -153,6 +154,7 @@ impl TryFrom<pb::Command> for Command {
                 Self::UpdateToken { name, token }
             }
             Kind::RevokeToken(name) => Self::RevokeToken(name),
+            Kind::SetCopy(is_copy) => Self::SetCopy(is_copy),
             Kind::SetEpoch(epoch) => Self::SetEpoch(epoch),
             Kind::RecordBackup(at) => Self::RecordBackup(at),
             Kind::RecordPoint(point) => Self::RecordPoint(point),

@@ -34,6 +34,7 @@ impl From<&MetaState> for pb::State {
             recovery: state.recovery.clone(),
             markers: (state.markers != pb::Markers::default()).then(|| state.markers.clone()),
             auth: state.auth.into(),
+            is_copy: state.is_copy,
             last_point: state.last_point,
             cordoned_nodes: state.cordoned_nodes().iter().map(|node| node.0).collect(),
             pins: super::leadership::pin_messages(&state.leadership),
@@ -60,6 +61,7 @@ impl TryFrom<pb::State> for MetaState {
         let tokens = message.tokens.len();
         let state = Self {
             auth: message.auth(),
+            is_copy: message.is_copy,
             last_point: message.last_point,
             leadership: super::leadership::leadership(message.cordoned_nodes, message.pins)?,
             recovery: message.recovery,

@@ -329,6 +329,7 @@ impl<'a> Planner<'a> {
         {
             self.recovery.copied_from = cluster.id.0.to_be_bytes().to_vec().into();
             cluster.id = id;
+            state.is_copy = true;
             state.markers = pb::Markers::default();
             state.backed_up_at = 0;
         }

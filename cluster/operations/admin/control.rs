@@ -78,4 +78,14 @@ impl Control {
             other => AdminError::Unavailable(other.to_string()),
         })
     }
+
+    /// Lets a copy take its original's place. Returns whether the cluster was a copy.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn promote(&self) -> Result<bool, AdminError> {
+        let was_copy = self.state().is_copy();
+        self.commands.run(Command::SetCopy(false)).await?;
+        Ok(was_copy)
+    }
 }

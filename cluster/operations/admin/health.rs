@@ -54,6 +54,7 @@ impl Overview {
         warnings.extend(self.jobs.erasure_warnings());
         warnings.extend(self.recovery.recovery_warnings(&state));
         warnings.extend(self.settings.auth_warning());
+        warnings.extend(state.is_copy().then(|| COPY_WARNING.to_owned()));
         let differing_settings = self.settings.differing_settings();
         for (key, values) in &differing_settings {
             warnings.push(format!(
@@ -72,11 +73,16 @@ impl Overview {
             work,
             differing_settings,
             requires_auth: self.settings.requires_auth(),
+            began_empty: Some(state.epoch() & weir_meta::EPOCH_OF_COPY == 0),
+            is_copy: state.is_copy(),
             recovery: last_recovery(&state),
             ..Status::default()
         }
     }
 }
+
+const COPY_WARNING: &str = "this cluster is a copy, so it holds back all webhooks, and a restore does not choose its backups over \
+     the original's. If it replaces the original, run `weir cluster promote`";
 
 /// One warning for each named zone that holds a majority of some replicated group.
 fn zone_warnings(state: &MetaState) -> impl Iterator<Item = String> {

@@ -44,10 +44,15 @@ pub struct Manifest {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Provenance {
-    /// Whether the cluster has required authentication of its nodes. One that is restored from the backup then warns if it has
-    /// none.
+    /// Whether the cluster has required authentication of its nodes. One that is restored from the backup requires it too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub had_auth: bool,
+    /// Whether the cluster was neither restored nor copied from another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub began_empty: Option<bool>,
+    /// Whether the cluster was a copy that had not been promoted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_copy: bool,
     /// Whether it was made without a majority, so that nobody takes its time for the time of its data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_of_survivors: bool,

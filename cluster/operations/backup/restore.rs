@@ -17,7 +17,7 @@ use weir_meta::{
     ReplicaId, Slot, Zone,
 };
 use weir_proto::raft as pb;
-use weir_protocol::feature::OLDEST_SERVED_VERSION;
+use weir_protocol::feature::NEWEST_VERSION;
 use weir_protocol::{StreamName, Timestamp};
 use weir_storage::catalog::Assembled;
 use weir_storage::command::{Batch, Delete};
@@ -32,7 +32,7 @@ use super::points::Point;
 use super::subscriptions::Stores;
 use super::tier_copy::{self, TierCopy};
 use super::verify::verify_objects;
-use super::{BackupError, failed as file_error};
+use super::{BackupError, Inventory, failed as file_error, tokens};
 use crate::base::disk::{SnapshotMark, StoreFile};
 use crate::control::{Identity, Member};
 use crate::replication::replicas::{GROUPS_DIR, first_position, replica_dir, store_file};
@@ -54,6 +54,8 @@ pub struct Restored {
     /// Forks that are left out, as the backup lacks their source. They were created or deleted while it was written, unless it
     /// is a backup of survivors.
     pub left_out: Vec<StreamName>,
+    /// The tokens that are left out, as a later backup shows that they were revoked.
+    pub revoked_tokens: Vec<String>,
 }
 
 /// What to restore, and for which node.
@@ -209,11 +211,11 @@ fn fill_data_dir(
         .map_err(|error: AddressError| unusable(error.to_string()))?;
     let mut identity = Identity::generate();
     identity.uuid = restore.node.unwrap_or(identity.uuid);
-    let mut bootstrap = Bootstrap {
+    let bootstrap = Bootstrap {
         cluster,
         groups: manifest.groups.len() as u64,
         replication_factor: manifest.replication_factor,
-        version: OLDEST_SERVED_VERSION,
+        version: NEWEST_VERSION,
         is_automatic: true,
         nodes: vec![NewNode {
             uuid: identity.uuid,
@@ -240,8 +242,6 @@ fn fill_data_dir(
             Some(point) => restore.import_point(point, group, &dir, copy)?,
             None => restore.import_file(manifest, group, &dir, copy)?,
         };
-        let rules = store.run(|streams| streams.rules())?;
-        bootstrap.version = bootstrap.version.max(rules.number());
         stores.push((group, replica.id, store));
     }
     let ownerships = stores
@@ -255,13 +255,11 @@ fn fill_data_dir(
         commands.push(Identity::auth_command().encode());
     }
     commands.push(crate::features::streams::new_epoch().encode());
+    commands.push(Command::SetCopy(true).encode());
     if state.cluster().is_some_and(|cluster| cluster.slots != slots) {
         let command = Command::SetSlots(slots.clone());
         commands.push(command.encode());
-        let upgraded = state.apply(Command::Upgrade { to: bootstrap.version });
-        upgraded
-            .and_then(|_| state.apply(command))
-            .map_err(|error| unusable(error.to_string()))?;
+        state.apply(command).map_err(|error| unusable(error.to_string()))?;
     }
     for (group, _, store) in &stores {
         let owned = SlotSet::of(|slot| Slot::new(slot).is_some_and(|slot| slots.group(slot).0 == *group));
@@ -288,8 +286,15 @@ fn fill_data_dir(
         })?;
     }
 
-    let tokens = manifest.tokens.iter().cloned();
-    commands.extend(tokens.map(|token| super::tokens::create_command(token).encode()));
+    let others = Inventory::last_manifests_around(backup);
+    let mut revoked_tokens = Vec::new();
+    for token in manifest.tokens.iter().cloned() {
+        if tokens::is_revoked(&token, manifest, &others) {
+            revoked_tokens.push(token.name);
+        } else {
+            commands.push(tokens::create_command(token).encode());
+        }
+    }
     identity.restored = commands;
     let first_command = Command::Bootstrap(bootstrap.clone());
     identity.member = Some(Member {
@@ -310,6 +315,7 @@ fn fill_data_dir(
     Ok(Restored {
         cluster: bootstrap.cluster.to_string(),
         left_out: orphans.into_values().flatten().collect(),
+        revoked_tokens,
     })
 }
 

@@ -3,6 +3,8 @@
 use weir_admin_api::backup::BackupToken;
 use weir_meta::{Command, MetaState, TokenInfo};
 
+use super::Manifest;
+
 /// All tokens of a cluster.
 #[must_use]
 pub fn tokens_of(state: &MetaState) -> Vec<BackupToken> {
@@ -13,6 +15,18 @@ pub fn tokens_of(state: &MetaState) -> Vec<BackupToken> {
         expires_at: token.expires_at,
     };
     state.tokens().iter().map(token).collect()
+}
+
+/// Whether one of the `others` shows that a token of the `restored` backup was revoked since: it is a later backup of the same cluster,
+/// or of one that has replaced it, and lacks the token.
+pub(super) fn is_revoked(token: &BackupToken, restored: &Manifest, others: &[Manifest]) -> bool {
+    let time = |manifest: &Manifest| (manifest.provenance.completed_at(), manifest.begun_at.clone());
+    others.iter().any(|other| {
+        let has_replaced = other.provenance.began_empty == Some(false) && !other.provenance.is_of_copy;
+        (other.cluster == restored.cluster || has_replaced)
+            && time(other) > time(restored)
+            && other.tokens.iter().all(|kept| kept.hash != token.hash)
+    })
 }
 
 /// The command that creates a token in a new cluster.

@@ -22,6 +22,9 @@ impl Router {
             // Even one that always holds is sent, as only then the reply has the stream's incarnation.
             *field = Some(precondition);
         }
+        if let Command::Append(append) = &mut command {
+            append.epoch = self.context().standing.epoch();
+        }
         let slot = slot::of_name(name.as_str());
         async move { O::output(self.reply_to(client, slot, &command).await) }
     }

@@ -70,7 +70,7 @@ impl Options {
     pub(super) fn addresses(&self) -> Result<Vec<String>, BenchError> {
         let addresses: Vec<String> = self.urls.iter().map(|url| address(url)).collect::<Result<_, _>>()?;
         // Requests read the token later, where they cannot fail.
-        let token = TokenArgs::from_environment().find(false);
+        let token = TokenArgs::default().find(false);
         token.map_err(|error| BenchError::Options(error.to_string()))?;
         let encrypted = self.urls.iter().filter(|url| url.starts_with("https:")).count();
         if encrypted == 0 {

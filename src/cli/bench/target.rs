@@ -42,7 +42,7 @@ impl Target {
 
 /// The `Authorization` header, with the token of `WEIR_TOKEN` or `WEIR_TOKEN_FILE`. Empty without one.
 static AUTHORIZATION: LazyLock<String> = LazyLock::new(|| {
-    let credentials = TokenArgs::from_environment().find(false).unwrap_or_default();
+    let credentials = TokenArgs::default().find(false).unwrap_or_default();
     match credentials.token {
         Some(token) => format!("Authorization: Bearer {}\r\n", token.expose()),
         None => String::new(),

@@ -18,7 +18,7 @@ use crate::format::count;
 const SHOWN_NAMES: usize = 5;
 const CONCURRENT_DELETES: usize = 16;
 
-/// Delete a stream, or all streams whose names have a prefix.
+/// Delete a stream, or all streams below a path.
 #[derive(Debug, Args)]
 #[command(
     override_usage = "weir stream delete [OPTIONS] <NAME>\n       weir stream delete [OPTIONS] --prefix <PREFIX>"
@@ -27,8 +27,7 @@ pub(crate) struct DeleteArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing, required = true, conflicts_with = "prefix")]
     pub(super) name: Option<StreamArg>,
-    /// Delete all streams that `weir stream list PREFIX` shows to this token, after confirmation. The prefix matches
-    /// text: chat also matches chatter, but chat/ does not
+    /// Delete the streams at and below this path, after confirmation: chat matches chat and chat/1, but not chatter
     #[arg(long, value_parser = non_empty_prefix)]
     pub(super) prefix: Option<Prefix>,
     /// Do not ask for confirmation
@@ -54,9 +53,8 @@ pub(crate) async fn run(client: &ApiClient, args: &DeleteArgs) -> Result<(), Cli
         response.confirm_delete()?;
         report(name, args.json)?;
     } else if let Some(prefix) = &args.prefix {
-        let names = list::names(client, &prefix.value).await?;
+        let names = stream_name::select(prefix, list::names(client, &prefix.value).await?)?;
         if names.is_empty() {
-            stream_name::refuse_mistake(prefix)?;
             // A list leaves out what the client may not see, so a wrong token also leads here.
             output::print_stderr(format!(
                 "weir: no stream's name begins with '{}', among the streams that you have permission to see",

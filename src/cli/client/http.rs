@@ -54,6 +54,12 @@ pub(crate) struct FullResponse {
     pub(crate) body: Bytes,
 }
 
+fn is_same_server(one: &Url, other: &Url) -> bool {
+    let is_same_local_port =
+        is_this_machine(one) && is_this_machine(other) && one.port_or_known_default() == other.port_or_known_default();
+    one.origin() == other.origin() || is_same_local_port
+}
+
 impl ApiClient {
     /// Creates a client for the server at `url`.
     ///
@@ -62,6 +68,22 @@ impl ApiClient {
     pub(crate) fn new(url: &str, trust: &TrustArgs, login: &TokenArgs) -> Result<Self, ClientError> {
         let base = server_address(url)?;
         let Credentials { token, unreadable } = login.find(is_this_machine(&base))?;
+        let client = Self::at(base, trust, token)?;
+        Ok(Self { unreadable, ..client })
+    }
+
+    /// Creates a client for the server of a stream's URL. `configured` is the address of the flags or variables.
+    pub(crate) fn for_stream_url(
+        url: &str,
+        configured: &str,
+        trust: &TrustArgs,
+        login: &TokenArgs,
+    ) -> Result<Self, ClientError> {
+        let base = server_address(url)?;
+        if server_address(configured).is_ok_and(|configured| is_same_server(&base, &configured)) {
+            return Self::new(url, trust, login);
+        }
+        let Credentials { token, unreadable } = login.find_for_other_server()?;
         let client = Self::at(base, trust, token)?;
         Ok(Self { unreadable, ..client })
     }

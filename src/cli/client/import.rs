@@ -124,7 +124,7 @@ async fn cancel(client: &ApiClient, name: &StreamName, id: &str) -> bool {
     response.is_ok_and(|response| response.confirm_delete().is_ok())
 }
 
-pub(crate) fn offset_at(position: u64) -> String {
+fn offset_at(position: u64) -> String {
     Offset::new(position).unwrap_or(Offset::MAX).to_string()
 }
 

@@ -52,12 +52,14 @@ pub(crate) use copy::{earliest, is_same_json};
 pub(crate) use create::RetentionArgs;
 pub(crate) use error::ClientError;
 pub(crate) use http::{ApiClient, FullResponse, in_incarnation, server_address, without_login};
-pub(crate) use import::{Import, ImportError, Part, offset_at};
+pub(crate) use import::{Import, ImportError, Part};
 pub(crate) use list::{Listing, each_page, names_within as stream_names, print_lines};
 pub(crate) use output::{page as print_page, print_stderr, report};
 pub(crate) use pages::Pages;
 pub(crate) use retry::{delays, retry, send as send_with_retries};
-pub(crate) use stream_name::{Prefix, StreamArg, existing as existing_stream, prefix as stream_prefix, refuse_mistake};
+pub(crate) use stream_name::{
+    Prefix, StreamArg, existing as existing_stream, prefix as stream_prefix, refuse_mistake, selects,
+};
 pub(crate) use token::TokenArgs;
 
 /// The heading of the flags that select a server, in `--help`.
@@ -159,8 +161,11 @@ impl Operation {
 impl StreamArgs {
     /// Runs the command.
     pub(crate) async fn run(&self) -> Result<(), ClientError> {
-        let url = self.operation.server()?.unwrap_or(self.server.url());
-        let client = ApiClient::new(url, &self.server.trust, &self.server.login)?;
+        let ServerArgs { trust, login, .. } = &self.server;
+        let client = match self.operation.server()? {
+            Some(url) => ApiClient::for_stream_url(url, self.server.url(), trust, login)?,
+            None => ApiClient::new(self.server.url(), trust, login)?,
+        };
         match &self.operation {
             Operation::Create(args) => create::run(&client, args).await,
             Operation::Append(args) => append::run(&client, args).await,

@@ -55,6 +55,29 @@ pub(crate) fn prefix(text: &str) -> Result<Prefix, String> {
     checked(input::prefix(text))
 }
 
+/// Whether a command that changes data selects a name by this prefix. `users/4` must not reach `users/42`, so a prefix that ends
+/// in a letter or digit matches whole segments.
+pub(crate) fn selects(prefix: &Prefix, name: &str) -> bool {
+    let ends_word =
+        |rest: &str| rest.is_empty() || rest.starts_with('/') || !prefix.value.ends_with(char::is_alphanumeric);
+    name.strip_prefix(&prefix.value).is_some_and(ends_word)
+}
+
+/// Keeps the listed names that a prefix [`selects`]. Fails if it selects none, and looks like a mistake.
+pub(super) fn select(prefix: &Prefix, mut names: Vec<StreamName>) -> Result<Vec<StreamName>, ClientError> {
+    let Some(first) = names.first().cloned() else {
+        return refuse_mistake(prefix).map(|()| names);
+    };
+    names.retain(|name| selects(prefix, name.as_str()));
+    if names.is_empty() {
+        return Err(ClientError::Argument(format!(
+            "no stream is at or below '{}'; only whole segments match, so '{first}' does not",
+            prefix.value
+        )));
+    }
+    Ok(names)
+}
+
 /// For a prefix that has matched nothing: fails if it looks like a mistake.
 pub(crate) fn refuse_mistake(prefix: &Prefix) -> Result<(), ClientError> {
     let Some(advice) = &prefix.advice else {

@@ -225,10 +225,7 @@ fn looks_like_text(bytes: &[u8]) -> bool {
 /// The offset `window` bytes before the tail. `-1` if the stream is shorter, or if the server's offsets do not have Weir's
 /// format.
 fn start_of_window(tail: &str, window: u64) -> String {
-    let position = Offset::parse(tail)
-        .ok()
-        .and_then(|tail| tail.position().checked_sub(window));
-    match position.and_then(Offset::new) {
+    match Offset::parse(tail).ok().and_then(|tail| tail.checked_sub(window)) {
         Some(start) if start > Offset::ZERO => start.to_string(),
         _ => "-1".to_owned(),
     }

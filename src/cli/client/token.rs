@@ -14,16 +14,10 @@ use crate::client::error::ClientError;
 /// Where the token is.
 #[derive(Debug, Clone, Args, Default)]
 pub(crate) struct TokenArgs {
-    /// A file with the bearer token; without a file, the token is taken from WEIR_TOKEN
-    #[arg(
-        long,
-        global = true,
-        help_heading = SERVER_HEADING,
-        env = "WEIR_TOKEN_FILE",
-        hide_env_values = true,
-        value_name = "FILE"
-    )]
-    // clap refuses an empty `PathBuf`, but an empty variable counts as absent.
+    /// A file with the bearer token; by default WEIR_TOKEN_FILE or WEIR_TOKEN, which go to no other server than the one
+    /// of the flags or variables
+    #[arg(long, global = true, help_heading = SERVER_HEADING, value_name = "FILE")]
+    // clap refuses an empty `PathBuf`, but an empty variable in a script counts as absent.
     token_file: Option<OsString>,
 }
 
@@ -64,10 +58,20 @@ impl From<Secret<String>> for Credentials {
 }
 
 impl TokenArgs {
-    /// Reads the environment only, for a command without `--token-file`.
-    pub(crate) fn from_environment() -> Self {
-        Self {
-            token_file: std::env::var_os("WEIR_TOKEN_FILE"),
+    fn named_file(&self) -> Option<OsString> {
+        self.token_file.clone().filter(|path| !path.is_empty())
+    }
+
+    /// The token for a server that only a stream's URL names. Anybody may have sent that URL, so it gets no token but that of
+    /// `--token-file`.
+    pub(crate) fn find_for_other_server(&self) -> Result<Credentials, ClientError> {
+        match self.named_file() {
+            Some(path) => Credentials::in_file(Path::new(&path)),
+            None => Ok(Credentials::none(
+                "no token was sent, as the URL names another server than --url or WEIR_URL: set one of them to it, \
+                 or pass --token-file"
+                    .to_owned(),
+            )),
         }
     }
 
@@ -77,8 +81,9 @@ impl TokenArgs {
     /// # Errors
     /// When the file of this command cannot be read.
     pub(crate) fn find(&self, is_this_machine: bool) -> Result<Credentials, ClientError> {
-        if let Some(path) = self.token_file.as_deref().filter(|path| !path.is_empty()) {
-            return Credentials::in_file(Path::new(path));
+        let path = self.named_file().or_else(|| std::env::var_os("WEIR_TOKEN_FILE"));
+        if let Some(path) = path.filter(|path| !path.is_empty()) {
+            return Credentials::in_file(Path::new(&path));
         }
         let variable = std::env::var("WEIR_TOKEN").unwrap_or_default();
         let token = text::value(&variable, Place::Environment);

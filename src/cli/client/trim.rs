@@ -31,7 +31,7 @@ pub(crate) async fn run(client: &ApiClient, args: &TrimArgs) -> Result<(), Clien
     let response = client.send(request.header(headers::WEIR_TRIM_BEFORE, &before)).await?;
     let earliest = response.header(headers::STREAM_EARLIEST_OFFSET);
     let earliest = earliest.ok_or(ClientError::NoStreamServer("Stream-Earliest-Offset"))?;
-    if Offset::parse(&before).is_ok() && earliest < before.as_str() {
+    if matches!((Offset::parse(earliest), Offset::parse(&before)), (Ok(earliest), Ok(before)) if earliest < before) {
         output::print_stderr("weir: the offset lies inside a message, which stays whole");
     }
     let value = json!({ "stream": args.name.as_str(), "earliest_offset": earliest });

@@ -201,6 +201,8 @@ pub(super) fn begin_manifest(client: &ApiClient, status: &Status, now: SystemTim
     }
     let mut provenance = Provenance::default();
     provenance.had_auth = status.requires_auth;
+    provenance.began_empty = status.began_empty;
+    provenance.is_of_copy = status.is_copy;
     Ok(Manifest {
         cluster: status.cluster.clone(),
         begun_at: humantime::format_rfc3339_seconds(now).to_string(),

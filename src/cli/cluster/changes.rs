@@ -94,6 +94,16 @@ pub(super) async fn auth(client: &ApiClient, args: &AuthArgs, json: bool) -> Res
     report(json, &response, text)
 }
 
+pub(super) async fn promote(client: &ApiClient, json: bool) -> Result<(), ClientError> {
+    let (response, promoted) = api::post(client, routes::PromoteCluster, &NoArguments {}).await?;
+    let text = if promoted.was_copy {
+        "the cluster has taken its original's place, and sends webhooks"
+    } else {
+        "the cluster is no copy, so nothing has changed"
+    };
+    report(json, &response, text)
+}
+
 /// Raises the cluster version.
 pub(super) async fn upgrade(client: &ApiClient, json: bool) -> Result<(), ClientError> {
     let (_, before) = api::get(client, routes::GetCluster).await?;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `admin_url`, `api` | the address of the admin API, and requests to it |
 //! | `show` | `status`, `nodes`, `groups`, and how to add a node |
-//! | `changes` | `upgrade`, `auth`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
+//! | `changes` | `upgrade`, `promote`, `auth`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
 //! | `cordon` | `cordon` and `uncordon` |
 //! | `recover` | continuing with the surviving nodes |
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
@@ -111,6 +111,8 @@ enum Operation {
     Replace(ReplaceArgs),
     /// Continue with the surviving nodes, after the loss of a majority or a restore from volume snapshots
     Recover(recover::RecoverArgs),
+    /// Let a restored or copied cluster take its original's place; until then, it sends no webhooks
+    Promote,
     /// Make authentication optional, so that it can be turned off, or require it again
     Auth(changes::AuthArgs),
     /// Verify all stored data now, and wait until damaged replicas are repaired
@@ -169,6 +171,7 @@ impl ClusterArgs {
             Operation::Remove(args) => changes::remove(client, args, json).await,
             Operation::Replace(args) => changes::replace(client, args, json).await,
             Operation::Recover(args) => recover::recover(client, args, json).await,
+            Operation::Promote => changes::promote(client, json).await,
             Operation::Auth(args) => changes::auth(client, args, json).await,
             Operation::Backup(args) => backup::backup(&self.admin, client, args, json).await,
             Operation::Backups(args) => backups::backups(args, json),

@@ -68,6 +68,13 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
             count(left_out.len() as u64, "fork")
         ));
     }
+    if !restored.revoked_tokens.is_empty() {
+        print_stderr(format_args!(
+            "weir: left out {} that a later backup shows as revoked: {}",
+            count(restored.revoked_tokens.len() as u64, "token"),
+            restored.revoked_tokens.join(", ")
+        ));
+    }
     let requires_auth = Restore::needs_auth(&args.data_dir)?;
     let text = format!(
         "restored {latest}\n{} is the data directory of a new cluster, {}. {}",
@@ -78,6 +85,7 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
     let value = json!({
         "cluster": restored.cluster,
         "left_out": left_out,
+        "revoked_tokens": restored.revoked_tokens,
         "backup": backups::describe_selected(&latest),
         "requires_auth": requires_auth,
     });
@@ -93,15 +101,14 @@ fn start_advice(data_dir: &Path, tier_url: Option<&str>, requires_auth: bool) ->
         notes.push("It needs the AWS_* variables for the tier's bucket.");
     }
     if requires_auth {
-        command += " --auth on --auth-token-file FILE";
+        command += " --auth-token-file FILE";
         notes.push("The original had authentication, so the node does not start without it. FILE holds the operator's token, old or new.");
-    } else {
-        notes.push("The backup has no record of authentication. Without auth settings, the node serves everybody.");
     }
+    notes.push("The cluster is a copy, and sends no webhooks. If it replaces the original, run `weir cluster promote` once it has started.");
     notes.push(
         "A backup contains no settings, so add the original cluster's other settings. Without its peer address and \
-         peer TLS, old nodes that return cannot find this one, and serve beside it. Then `weir cluster add` \
-         shows how more nodes join.",
+         its operator's token or peer certificates, old nodes that return cannot find this one, and serve beside it. \
+         Then `weir cluster add` shows how more nodes join.",
     );
     format!("Start its first node with:\n\n  {command}\n\n{}", notes.join("\n"))
 }

@@ -36,9 +36,16 @@ pub(super) fn last_response(subscription: &Subscription) -> Option<String> {
 
 /// The token or JWT subject that created the subscription.
 pub(super) fn created_by(subscription: &Subscription) -> Option<String> {
-    let Creator { token, subject } = subscription.created_by.as_ref()?;
-    let token = token.as_ref().map(|name| format!("token {name}"));
-    token.or_else(|| Some(format!("JWT of {}", subject.as_ref()?.as_ref()?)))
+    let creator: &Creator = subscription.created_by.as_ref()?;
+    let token = creator.token.as_ref().map(|name| format!("token {name}"));
+    let end = creator.expires_at.as_ref().map(|end| format!(", valid until {end}"));
+    token.or_else(|| {
+        Some(format!(
+            "JWT of {}{}",
+            creator.subject.as_ref()?.as_ref()?,
+            end.unwrap_or_default()
+        ))
+    })
 }
 
 /// Describes the last delivery attempts, if they failed.

@@ -49,6 +49,12 @@ fn describe(subscription: &Subscription) -> String {
         )),
         None => subscription.pending_only.then(|| "pending streams only".to_owned()),
     };
+    let missed = |streams| {
+        format!(
+            "{} expired or deleted with unacknowledged messages",
+            count(streams, "stream")
+        )
+    };
     let fields = [
         ("id", Some(subscription.id.clone())),
         ("description", subscription.description.clone()),
@@ -65,6 +71,7 @@ fn describe(subscription: &Subscription) -> String {
         ("last response", api::last_response(subscription)),
         ("wake", wake),
         ("behind", Some(behind)),
+        ("missed", subscription.missed_streams.map(missed)),
         ("left out", subscription.streams_left_out.then(|| left_out.to_owned())),
     ];
     let lines = fields

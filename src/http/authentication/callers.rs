@@ -161,7 +161,11 @@ mod tests {
             hosts: vec!["weir.example".to_owned()],
             ..Settings::default()
         };
-        refuse(&settings, &Cors::parse(origins).unwrap(), &parts).map(|problem| problem.code().row().1)
+        let problem = refuse(&settings, &Cors::parse(origins).unwrap(), &parts)?;
+        let code = [Code::NotLocal, Code::CrossSite]
+            .into_iter()
+            .find(|code| problem.is(*code));
+        Some(code.unwrap().row().1)
     }
 
     #[test]

@@ -38,9 +38,13 @@ pub(crate) fn check_create(session: &Session, name: &StreamName, create: &Create
     }
 }
 
-/// Whether a session may append to this stream.
-pub(crate) fn check_append(session: &Session, name: &StreamName) -> Result<(), Fault> {
-    session.require(Right::Append, name.as_str())
+/// Whether a session may append to this stream. A close ends it for all writers, so a guest who may only append cannot do that.
+pub(crate) fn check_append(session: &Session, name: &StreamName, append: &Append) -> Result<(), Fault> {
+    session.require(Right::Append, name.as_str())?;
+    if append.close {
+        session.require_any(&[Right::Create, Right::Delete], name.as_str())?;
+    }
+    Ok(())
 }
 
 /// Whether a session may import into this stream.
@@ -75,7 +79,7 @@ impl StreamApi for Guard {
         append: Append,
         options: WriteOptions,
     ) -> Appending<'a> {
-        match check_append(&self.session, name) {
+        match check_append(&self.session, name, &append) {
             Ok(()) => self.streams.append(client, name, append, options),
             Err(fault) => Box::pin(std::future::ready(Err(AppendError::from(fault).into()))),
         }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use weir_auth::{Principal, Range, Right};
+use weir_auth::{Login, Principal, Range, Right};
 use weir_budget::{Client, Held};
 use weir_protocol::{Fault, ListRequest, StreamName, Timestamp};
 use weir_subscription::api::SubscriptionApi;
@@ -76,15 +76,16 @@ impl SubscriptionGuard {
 }
 
 /// The owner that a subscription records for a login. Operators' logins are part of the nodes' configuration, and never revoked.
-fn owner(principal: &Principal) -> Option<Owner> {
-    match principal {
+fn owner(login: &Login) -> Option<Owner> {
+    match &login.principal {
         Principal::Token(name, _) => Some(Owner {
             token: Some(name.clone()),
-            subject: None,
+            ..Owner::default()
         }),
         Principal::Subject(subject, _) => Some(Owner {
             token: None,
             subject: Some(subject.clone()),
+            expires_at: login.expires_at,
         }),
         Principal::Anonymous | Principal::Operator(_) => None,
     }
@@ -101,7 +102,7 @@ impl SubscriptionApi for SubscriptionGuard {
         base_url: &str,
     ) -> Result<Held<Created>, SubscriptionFailure> {
         self.require_reach(id, &config)?;
-        let owner = owner(&self.session.login().principal);
+        let owner = owner(self.session.login());
         self.subscriptions.create(client, owner, id, config, base_url).await
     }
 
@@ -135,7 +136,7 @@ impl SubscriptionApi for SubscriptionGuard {
         let current = self.get(client, id).await?;
         self.require_reach(id, &current.config)?;
         self.require_links(client, current).await?;
-        let login = owner(&self.session.login().principal);
+        let login = owner(self.session.login());
         self.subscriptions.update(client, id, Update { login, ..update }).await
     }
 
@@ -166,7 +167,7 @@ impl SubscriptionApi for SubscriptionGuard {
         self.require(id)?;
         let login = self.session.login();
         self.subscriptions
-            .claim(client, owner(&login.principal), login.expires_at, id, worker)
+            .claim(client, owner(login), login.expires_at, id, worker)
             .await
     }
 

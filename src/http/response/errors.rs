@@ -171,7 +171,7 @@ impl From<CreateError> for Problem {
             CreateError::ForkOffsetTrimmed(earliest) => trimmed(earliest).of_subject(Subject::Source),
             CreateError::ForkOffsetInvalid => source(
                 Code::ForkOffsetInvalid,
-                "has no message that begins at Stream-Fork-Offset",
+                "cannot be forked there: the offset is not one of its own, or lies inside a JSON message or a snapshot",
             ),
             CreateError::ForkSubOffsetOvershoot => source(
                 Code::ForkSubOffsetOvershoot,
@@ -284,9 +284,11 @@ impl From<ReadError> for Problem {
             ReadError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
             ReadError::Gone => stream(Code::StreamGone, GONE_DETAIL),
             ReadError::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before the requested offset"),
-            ReadError::OffsetInvalid => stream(
-                Code::InvalidOffset,
-                "has no message that begins at the requested offset",
+            ReadError::OffsetInvalid => stream(Code::InvalidOffset, "has not returned the requested offset"),
+            ReadError::OtherHistory => stream(
+                Code::OffsetGone,
+                "does not have the messages before this offset, as it was re-created or restored, or the offset is \
+                 another stream's: discard what you have read, and read again from -1",
             ),
             ReadError::OffsetTrimmed(earliest) => trimmed(earliest),
             ReadError::Elsewhere => UNROUTED.into(),

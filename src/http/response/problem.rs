@@ -58,6 +58,7 @@ codes! {
     OffsetRequired = BAD_REQUEST "offset-required" "Live reads need an offset";
     OffsetBeyondTail = BAD_REQUEST "offset-beyond-tail" "The offset lies past the stream's tail";
     OffsetTrimmed = GONE "offset-trimmed" "The messages at this offset were trimmed";
+    OffsetGone = GONE "offset-gone" "The offset belongs to another history of the stream";
     InvalidContentType = BAD_REQUEST "invalid-content-type" "The Content-Type is not a media type";
     MissingContentType = BAD_REQUEST "missing-content-type" "A body needs a Content-Type";
     UnsupportedTransferEncoding = NOT_IMPLEMENTED "unsupported-transfer-encoding" "The transfer coding is not supported";

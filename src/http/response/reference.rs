@@ -38,6 +38,7 @@ impl Compat {
                 out.extend_from_slice(&message);
                 continue;
             };
+            let end = result.history.label(end);
             let key = if slot.is_empty() { r#","offset":"# } else { "" };
             out.extend_from_slice(&message[..slot.start]);
             out.extend_from_slice(format!("{key}\"{end}\"").as_bytes());

@@ -24,7 +24,7 @@ use http::request::Parts;
 use weir_auth::{Right, Use};
 use weir_budget::Client;
 use weir_protocol::api::StreamApi;
-use weir_protocol::{Clock, Create, Fault, StreamName, cursor};
+use weir_protocol::{Append, Clock, Create, Fault, StreamName, cursor};
 use weir_subscription::api::SubscriptionApi;
 
 use self::broadcast::SubscriberGroups;
@@ -161,9 +161,9 @@ impl App {
     }
 
     /// Checks the permission for an append before its body arrives.
-    pub(crate) fn check_append(&self, name: &StreamName) -> Result<(), Fault> {
+    pub(crate) fn check_append(&self, name: &StreamName, append: &Append) -> Result<(), Fault> {
         match self.session() {
-            Some(session) => guard::check_append(session, name),
+            Some(session) => guard::check_append(session, name, append),
             None => Ok(()),
         }
     }

@@ -93,9 +93,8 @@ impl SharedRead {
 
     /// The position of a client that has received this as an event.
     pub(crate) fn event_end(&self) -> Offset {
-        let position = self.result.next_offset.position() - self.held_back as u64;
-        // At most `next_offset`, so this cannot fail.
-        Offset::new(position).unwrap_or(self.result.next_offset)
+        let end = self.result.next_offset.checked_sub(self.held_back as u64);
+        self.result.history.label(end.unwrap_or(self.result.start))
     }
 
     /// Whether an event contains all of this read.

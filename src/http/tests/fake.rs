@@ -176,6 +176,7 @@ impl Fake {
 
     fn metadata(entry: &Entry) -> StreamMetadata {
         StreamMetadata {
+            history: weir_protocol::History::default(),
             incarnation: entry.incarnation,
             content_type: entry.content_type.clone(),
             lifetime: entry.lifetime,
@@ -592,6 +593,7 @@ fn read_entry(entry: &Entry, read: Read) -> Result<ReadResult, ReadError> {
     }
     let next_offset = start.checked_add(taken).unwrap();
     Ok(ReadResult {
+        history: weir_protocol::History::default(),
         ttl_deadline: match entry.lifetime {
             Lifetime::Ttl(_) => entry.lifetime.deadline(NOW),
             Lifetime::Forever | Lifetime::ExpiresAt(_) => None,

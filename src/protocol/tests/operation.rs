@@ -4,6 +4,7 @@ use weir_protocol::{ContentType, Incarnation, Offset, Reach, ReadResult, Run, Ti
 
 fn result(runs: Vec<Run>, at_tail: bool, closed: bool) -> ReadResult {
     ReadResult {
+        history: weir_protocol::History::default(),
         ttl_deadline: None,
         incarnation: Incarnation {
             id: 1,

@@ -1,6 +1,6 @@
 //! Requests that change the cluster. Any node accepts one, and forwards it to the node that applies it.
 
-use weir_admin_api::cluster::{SetAuth, Upgraded};
+use weir_admin_api::cluster::{Promoted, SetAuth, Upgraded};
 use weir_admin_api::groups::{MoveBegun, MoveReplica, SplitAccepted, SplitTo, Transfer, TransferBegun};
 use weir_admin_api::nodes::{NodeChanged, Replace, Replacement};
 use weir_admin_api::repair::{Erase, Erasure, Scrub};
@@ -12,6 +12,7 @@ use super::routing::{Call, Routes};
 
 pub(super) fn add_to(router: &mut Routes) {
     router.add(upgrade);
+    router.add(promote);
     router.add(set_auth);
     router.add(scrub);
     router.add(erase);
@@ -78,6 +79,11 @@ async fn replica_on(admin: &weir_cluster::Admin, group: u64, node: u64) -> Resul
 async fn upgrade(call: Call<routes::UpgradeCluster>, _: NoArguments) -> Result<Upgraded, Problem> {
     let cluster_version = call.node()?.control.upgrade().await?;
     Ok(Upgraded { cluster_version })
+}
+
+async fn promote(call: Call<routes::PromoteCluster>, _: NoArguments) -> Result<Promoted, Problem> {
+    let was_copy = call.node()?.control.promote().await?;
+    Ok(Promoted { was_copy })
 }
 
 async fn set_auth(call: Call<routes::SetAuth>, request: SetAuth) -> Result<SetAuth, Problem> {

@@ -25,7 +25,7 @@ pub(super) fn apply(
     let stored = import::load_for_writer(overlay, name, at)?;
     let stored = stored.as_deref();
     let target = precondition::check(overlay, command.precondition, stored, Some(&command.request), at)?;
-    let result = to_result(append(overlay, name, stored, command.request, at))?;
+    let result = to_result(append(overlay, name, stored, command.request, command.epoch, at))?;
     if command.is_snapshot
         && let Some(before) = stored
     {
@@ -40,6 +40,7 @@ fn append(
     name: &StreamName,
     record: Option<&StreamRecord>,
     append: Append,
+    epoch: u32,
     at: Moment,
 ) -> Result<Appended, Stop<AppendError>> {
     let record = record.filter(|record| !record.is_expired(at));
@@ -88,6 +89,10 @@ fn append(
     }
     let room = overlay.check_room(name, append.payload.stored_bytes());
     room.map_err(|fault| Stop::Refused(fault.into()))?;
+    if record.epoch != epoch && !append.payload.is_empty() && overlay.rules().has(Feature::Histories) {
+        record.epoch = epoch;
+        record.branch(name, record.tail, overlay.rules(), at);
+    }
     let start = Breach::AppendAtBase.instead(record.tail, || record.base);
     record.tail = start
         .checked_add(append.payload.stored_bytes())
@@ -106,7 +111,7 @@ fn append(
         record.closed_by = append.producer.as_ref().map(closed_by);
     }
     let response = Appended {
-        next_offset: record.tail,
+        next_offset: record.next_offset(),
         closed: record.closed,
         producer: accepted.map(|state| ack(state, false)),
     };
@@ -168,7 +173,7 @@ fn unchanged(
     at: Moment,
 ) -> Appended {
     let response = Appended {
-        next_offset: record.tail,
+        next_offset: record.next_offset(),
         closed: record.closed,
         producer,
     };
@@ -182,7 +187,7 @@ fn unchanged(
 /// sequence number alone identify the repetition (protocol section 5.2.1).
 fn repeated_close(record: &StreamRecord, append: &Append) -> Result<Option<ProducerAck>, AppendError> {
     let closed = AppendError::Closed {
-        next_offset: record.tail,
+        next_offset: record.next_offset(),
     };
     match &append.producer {
         None if append.close && append.payload.is_empty() => Ok(None),

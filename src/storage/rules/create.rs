@@ -3,8 +3,8 @@
 use weir_protocol::reason::{FaultReason, Mismatch};
 
 use weir_protocol::{
-    ContentType, Create, CreateError, CreateStreamResult, Created, Feature, Lifetime, Offset, Precondition, StreamName,
-    TailEvent, Unmet, Window,
+    ContentType, Create, CreateError, CreateStreamResult, Created, Feature, History, Lifetime, Offset, Payload,
+    Precondition, StreamName, TailEvent, Unmet, Window,
 };
 
 use crate::features::retention;
@@ -105,6 +105,7 @@ fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> R
             base: Offset::ZERO,
             earliest: Offset::ZERO,
             fork: None,
+            history: History::default(),
         },
     };
     let payload = create.payload.clone();
@@ -120,6 +121,13 @@ fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> R
         fork: origin.fork,
         ..StreamRecord::new(overlay.allocate_id()?, origin.content_type, origin.lifetime, at)
     };
+    if overlay.rules().has(Feature::Histories) {
+        record.history = origin.history;
+        record.branch(name, origin.base, overlay.rules(), at);
+    }
+    if overlay.rules().has(Feature::WholeBeginnings) {
+        record.created_with = Some(checksum(&payload));
+    }
     let earliest = origin.earliest;
     retention::created(overlay, name, &mut record, Window { earliest, ..window }, at)?;
     record.indexed_deadline = record.deadline(overlay.rules(), at);
@@ -201,6 +209,9 @@ fn confirm(record: &StreamRecord, create: &Create, window: Window) -> Result<Cre
     } else if window.retention.is_limited() && record.retention.own_limits != Some(window.retention.into()) {
         // A request without limits matches any: frameworks repeat the create without knowing them.
         Some(Mismatch::Retention)
+    } else if !create.payload.is_empty() && record.created_with.is_some_and(|sum| sum != checksum(&create.payload)) {
+        // A success would tell the client that its messages are stored.
+        Some(Mismatch::Body)
     } else {
         None
     };
@@ -208,6 +219,11 @@ fn confirm(record: &StreamRecord, create: &Create, window: Window) -> Result<Cre
         Some(mismatch) => Err(CreateError::ConfigMismatch(mismatch)),
         None => Ok(response(CreateStreamResult::AlreadyExists, record)),
     }
+}
+
+/// 0, which takes one byte to store, if there are no messages.
+fn checksum(payload: &Payload) -> u32 {
+    crc32c::crc32c(payload.bytes())
 }
 
 fn same_content_type(record: &StreamRecord, create: &Create) -> bool {
@@ -246,7 +262,7 @@ fn response(status: CreateStreamResult, record: &StreamRecord) -> Created {
     Created {
         status,
         content_type: record.content_type.clone(),
-        next_offset: record.visible_tail(),
+        next_offset: record.next_offset(),
         closed: record.closed,
     }
 }

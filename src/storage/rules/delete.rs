@@ -1,8 +1,9 @@
 //! Deletes a stream, or turns it into a tombstone if it has forks (protocol sections 4.2 and 5.4).
 
-use weir_protocol::{DeleteError, StreamName, TailEvent, Timestamp};
+use weir_protocol::{DeleteError, Feature, StreamName, TailEvent, Timestamp};
 
-use crate::features::{retention, tier};
+use crate::features::retention::{self, pins};
+use crate::features::tier;
 use crate::overlay::Overlay;
 use crate::rules::{Stop, precondition, to_result, watch};
 use crate::types::command::{Delete, Refusal, WriteReply};
@@ -37,21 +38,31 @@ pub(crate) fn delete_live(
 ) -> Result<(), StorageError> {
     overlay.notify(name, TailEvent::Gone);
     if overlay.has_forks(record.id)? {
-        make_tombstone(overlay, name, record, State::Deleted);
+        make_tombstone(overlay, name, record, State::Deleted)?;
     } else {
         remove(overlay, name, record)?;
     }
     Ok(())
 }
 
-/// Turns a stream into a tombstone: clients no longer see it, its forks still have its bytes.
-pub(crate) fn make_tombstone(overlay: &mut Overlay<'_>, name: &StreamName, mut record: StreamRecord, state: State) {
+/// Turns a stream into a tombstone: clients no longer see it, its forks still have what they have inherited.
+pub(crate) fn make_tombstone(
+    overlay: &mut Overlay<'_>,
+    name: &StreamName,
+    mut record: StreamRecord,
+    state: State,
+) -> Result<(), StorageError> {
     overlay.set_deadline(name, record.indexed_deadline, None);
     record.indexed_deadline = None;
     watch::gone(overlay, name, &mut record);
     record.state = state;
     record.import = None;
+    if overlay.rules().has(Feature::TrimmedTombstones) {
+        record.retention.trim(record.tail.position());
+        pins::free_unpinned(overlay, name, &mut record)?;
+    }
     overlay.put_stream(name, record);
+    Ok(())
 }
 
 /// Removes a stream without forks, and then each tombstone that lost its last fork by this, up to the limit of one command.

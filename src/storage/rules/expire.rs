@@ -73,7 +73,7 @@ pub(crate) fn expire(
         overlay.notify(&name, TailEvent::Gone);
         expired.removed += 1;
         if overlay.has_forks(record.id)? {
-            make_tombstone(overlay, &name, record, State::Expired);
+            make_tombstone(overlay, &name, record, State::Expired)?;
         } else {
             remove(overlay, &name, record)?;
         }

@@ -2,10 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use weir_protocol::{ContentType, CreateError, Feature, ForkRequest, Lifetime, Offset};
+use weir_protocol::{ContentType, CreateError, Feature, ForkRequest, History, Lifetime, Offset};
 
 use crate::overlay::Overlay;
-use crate::rules::{Stop, chain};
+use crate::rules::{Stop, chain, snapshot};
 use crate::types::error::StorageError;
 use crate::types::limits::MAX_FORK_DEPTH;
 use crate::types::moment::Moment;
@@ -23,6 +23,8 @@ pub(crate) struct Origin {
     /// Where its inherited bytes begin.
     pub(crate) earliest: Offset,
     pub(crate) fork: Option<ForkRecord>,
+    /// That of its source.
+    pub(crate) history: History,
 }
 
 /// Checks a fork's request against its source, and finds the boundary. `resolved` is the boundary if it was found by
@@ -55,6 +57,9 @@ pub(crate) fn resolve(
         return refused(CreateError::ForkOffsetBeyondTail);
     }
     let earliest = source.earliest();
+    if !source.admits(anchor, overlay.rules()) {
+        return refused(CreateError::ForkOffsetInvalid);
+    }
     if anchor < earliest {
         return refused(CreateError::ForkOffsetTrimmed(earliest));
     }
@@ -67,7 +72,11 @@ pub(crate) fn resolve(
             stop => stop,
         })?,
     };
+    if snapshot::is_cut_at(&source, base.position()) {
+        return refused(CreateError::ForkOffsetInvalid);
+    }
     Ok(Origin {
+        history: source.history,
         base,
         earliest,
         lifetime: source.lifetime.inherited_by_fork(lifetime),

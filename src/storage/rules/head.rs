@@ -27,13 +27,14 @@ pub(crate) fn describe(record: StreamRecord, now: Moment) -> StreamMetadata {
     StreamMetadata {
         incarnation: record.incarnation(),
         lifetime: record.lifetime,
-        next_offset: record.tail,
+        next_offset: record.next_offset(),
         closed: record.closed,
         total_bytes: record.tail.position() - record.base.max(record.earliest()).position(),
         message_count: record.message_count,
         updated_at: record.updated_at,
         expires_at: record.expires_at(now),
-        fork: record.fork.map(|fork| (fork.source, record.base)),
+        fork: record.fork.map(|fork| (fork.source, record.history.label(record.base))),
+        history: record.history,
         content_type: record.content_type,
     }
 }

@@ -10,7 +10,7 @@ use weir_mutant::Mutant;
 use weir_protocol::import::{Imported, Part};
 use weir_protocol::reason::{FaultReason, Mismatch};
 use weir_protocol::{
-    CreateError, Feature, Offset, Retention, StreamName, TailEvent, Unmet, Window, WriteError, Written,
+    CreateError, Feature, History, Offset, Retention, StreamName, TailEvent, Unmet, Window, WriteError, Written,
 };
 
 use crate::features::retention;
@@ -76,7 +76,7 @@ fn add_part(
         import.discard_at = Some(at.steady.plus_seconds(IMPORT_IDLE_SECONDS).as_millis());
     }
     let written = Written {
-        result: Imported::new(record.tail, is_finished),
+        result: Imported::new(record.history.label(record.tail), is_finished),
         incarnation: Some(record.incarnation()),
     };
     overlay.put_with_deadline(name, record, at);
@@ -111,10 +111,18 @@ fn begin(
     if incarnation != part.incarnation || part.offset != part.start {
         return unmet(Unmet::Incarnation(incarnation));
     }
+    let earlier_id = stored.as_ref().map(|record| record.id);
     let mut record = match stored {
         Some(record) if incarnation.is_some() => begin_in_existing(overlay, name, record, part, at)?,
         stored => begin_in_new(overlay, name, stored, part, at)?,
     };
+    // The source's offsets stay valid, unless readers have got others for the bytes before the import.
+    let continues = |source: &&History| earlier_id != Some(record.id) || source.admits(record.next_offset());
+    if let Some(source) = part.history.as_ref().filter(continues)
+        && overlay.rules().has(Feature::Histories)
+    {
+        record.history = source.clone();
+    }
     record.import = Some(Box::new(PendingImport {
         id: part.id.clone(),
         start: part.start.position(),
@@ -166,7 +174,7 @@ fn begin_in_existing(
     } else if record.import.is_some() {
         refuse(CANNOT_DISCARD)
     } else {
-        unmet(Unmet::Tail(record.tail))
+        unmet(Unmet::Tail(record.next_offset()))
     }
 }
 
@@ -193,6 +201,7 @@ fn start_at(
         retention,
     };
     retention::created(overlay, name, record, window, at)?;
+    record.branch(name, Offset::ZERO, overlay.rules(), at);
     record.tail = start;
     record.retention.skip(start.position());
     Ok(())
@@ -207,7 +216,7 @@ fn reset(
     at: Moment,
 ) -> Result<bool, StorageError> {
     if record.tail == tail && record.visible_tail() == tail {
-        end_import(record, at);
+        end_import(overlay, name, record, at);
         return Ok(true);
     }
     if !is_replaceable(overlay, record)? {
@@ -223,8 +232,14 @@ fn reset(
     Ok(true)
 }
 
-/// Lets writers in again. Their timeout restarts, as they could not renew it.
-fn end_import(record: &mut StreamRecord, at: Moment) -> Option<Box<PendingImport>> {
+/// Lets writers in again. Their timeout restarts, as they could not renew it. Their messages differ from any that followed in the source.
+fn end_import(
+    overlay: &Overlay<'_>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    at: Moment,
+) -> Option<Box<PendingImport>> {
+    record.branch(name, record.tail, overlay.rules(), at);
     record.touch_by_writer(at);
     record.import.take()
 }
@@ -260,9 +275,12 @@ fn publish(
     close: bool,
     at: Moment,
 ) -> Result<(), StorageError> {
-    let import = end_import(record, at).unwrap_or_default();
+    let import = end_import(overlay, name, record, at).unwrap_or_default();
     record.message_count = record.message_count.saturating_add(import.message_count);
-    record.retention.snapshot = import.snapshot.or(record.retention.snapshot);
+    if import.snapshot.is_some() {
+        record.retention.snapshot = import.snapshot;
+        record.retention.snapshot_bytes = 0;
+    }
     record.updated_at = at.wall;
     record.closed = close;
     if record.state == State::Importing {

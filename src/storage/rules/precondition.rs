@@ -32,10 +32,13 @@ pub(super) fn check(
     if precondition.incarnation.is_some_and(|expected| expected != incarnation) {
         return Err(refusal(Unmet::Incarnation(Some(incarnation))));
     }
-    if precondition.tail.is_some_and(|tail| tail != record.visible_tail()) {
+    if precondition
+        .tail
+        .is_some_and(|tail| tail != record.visible_tail() || !record.admits(tail, overlay.rules()))
+    {
         match append {
             Some(append) if append::is_duplicate_or_refused(overlay, record, append)? => {}
-            Some(_) | None => return Err(refusal(Unmet::Tail(record.visible_tail()))),
+            Some(_) | None => return Err(refusal(Unmet::Tail(record.next_offset()))),
         }
     }
     Ok(Target::Checked(Some(incarnation)))

@@ -46,7 +46,7 @@ pub(crate) fn read_if_short(
 ) -> Option<Result<Described<ReadResult>, ReadError>> {
     let record = lookup.stream(name).ok()?;
     let is_long = record.as_ref().is_some_and(|record| {
-        from.offset_in(record.retention.window().earliest, record.tail)
+        from.offset_in(&record.history, record.earliest(), record.tail)
             .is_ok_and(|start| start < record.base || record.tail.position() - start.position() > SHORT_READ_BYTES)
     });
     if is_long {
@@ -70,7 +70,7 @@ fn read_record(
         return Err(ReadError::Gone);
     }
     let described = record.describe();
-    let start = from.offset_in(described.window.earliest, record.tail)?;
+    let start = from.offset_in(&record.history, described.window.earliest, record.tail)?;
     let position = start.position();
     let remote = chain::remote_range(lookup, &record, position).map_err(Fault::from)?;
     if remote.is_some() {
@@ -84,7 +84,8 @@ fn read_record(
         content_type: record.content_type,
         start,
         runs,
-        next_offset,
+        next_offset: record.history.label(next_offset),
+        history: record.history,
         at_tail: next_offset == record.tail,
         closed: record.closed,
     };
@@ -112,6 +113,7 @@ pub(crate) fn inherited(
         incarnation: record.incarnation(),
         ttl_deadline: ttl_deadline(&record, now),
         content_type: record.content_type,
+        history: record.history,
         tail: record.tail,
         closed: record.closed,
         place,

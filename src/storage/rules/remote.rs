@@ -50,6 +50,7 @@ pub(crate) fn retain(
         lifetime: origin.lifetime,
         inherited_lifetime: retain.lifetime == Lifetime::Forever,
         depth,
+        history: origin.history,
     };
     Ok((retained, origin.earliest))
 }
@@ -100,6 +101,7 @@ pub(crate) fn adopt(
         content_type: retained.content_type,
         lifetime: retained.lifetime,
         base: retained.base,
+        history: retained.history,
         earliest: earliest.min(retained.base),
         fork: Some(ForkRecord {
             source: retained.reference.source,

@@ -1,6 +1,6 @@
 //! The pointer to a stream's snapshot: the append from which a reader can rebuild its state.
 
-use weir_protocol::{Offset, StreamName};
+use weir_protocol::{Feature, Offset, StreamName};
 
 use crate::overlay::Overlay;
 use crate::types::error::StorageError;
@@ -12,6 +12,9 @@ pub(super) fn mark(overlay: &mut Overlay<'_>, name: &StreamName, start: Offset) 
         && start < record.tail
     {
         record.retention.snapshot = Some(start.position());
+        if overlay.rules().has(Feature::WholeBeginnings) {
+            record.retention.snapshot_bytes = record.tail.position() - start.position();
+        }
         overlay.put_stream(name, record);
     }
     Ok(())
@@ -21,4 +24,11 @@ pub(super) fn mark(overlay: &mut Overlay<'_>, name: &StreamName, start: Offset) 
 pub(super) fn inherit(fork: &mut StreamRecord, snapshot: u64) {
     let inherited = fork.retention.earliest..fork.base.position();
     fork.retention.snapshot = inherited.contains(&snapshot).then_some(snapshot);
+}
+
+/// Whether a position lies inside the stream's snapshot.
+pub(super) fn is_cut_at(record: &StreamRecord, position: u64) -> bool {
+    let bytes = record.retention.snapshot_bytes;
+    let is_inside = |start| start < position && position < start + bytes;
+    record.retention.snapshot.is_some_and(is_inside)
 }

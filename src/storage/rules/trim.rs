@@ -39,11 +39,15 @@ fn trim(
     if before > record.tail {
         return Err(Stop::Refused(TrimError::OffsetBeyondTail));
     }
+    if !record.admits(before, overlay.rules()) {
+        return Err(Stop::Refused(TrimError::OffsetInvalid));
+    }
     if before <= record.earliest() {
         return Ok(record.earliest());
     }
     record.retention.trim(before.position());
     pins::free_unpinned(overlay, name, &mut record)?;
+    let earliest = record.earliest();
     overlay.put_stream(name, record);
-    Ok(before)
+    Ok(earliest)
 }

@@ -140,7 +140,7 @@ impl World {
     }
 
     fn positions<'a>(&self, streams: impl IntoIterator<Item = &'a String>) -> StreamPositions {
-        let position = |stream: &String| (stream.clone(), self.streams.get(stream).copied().unwrap_or_default());
+        let position = |stream: &String| (stream.clone(), self.streams.get(stream).cloned().unwrap_or_default());
         streams.into_iter().map(position).collect()
     }
 
@@ -151,7 +151,8 @@ impl World {
             incarnation: 1,
             ..StreamPosition::default()
         };
-        self.streams.extend(names.iter().map(|name| (name.clone(), empty)));
+        self.streams
+            .extend(names.iter().map(|name| (name.clone(), empty.clone())));
         let scan = Match {
             number: self.load(&Selection::Head).number,
             found: self.positions(&names),
@@ -177,7 +178,7 @@ impl World {
             } else {
                 seen.tail += 3;
             }
-            self.streams.insert(stream.clone(), seen);
+            self.streams.insert(stream.clone(), seen.clone());
             if self.watches.remove(&stream) || is_match {
                 let change = Notify {
                     number,
@@ -206,7 +207,7 @@ impl World {
             self.run(Action::Expire(Nothing {})).unwrap();
             return true;
         }
-        let current = |stream: &String| self.streams.get(stream).copied().unwrap_or_default();
+        let current = |stream: &String| self.streams.get(stream).cloned().unwrap_or_default();
         let (moved, set): (Vec<_>, Vec<_>) = watches
             .into_iter()
             .partition(|(stream, seen)| seen.differs(&current(stream)));
@@ -240,7 +241,7 @@ impl World {
         }
         let mut named = BTreeMap::new();
         for (stream, link) in &known.links {
-            let mut seen = link.seen;
+            let mut seen = link.seen.clone();
             if self.is_webhook {
                 seen.tail = link.sent.unwrap_or(0);
             }
@@ -315,7 +316,7 @@ impl World {
             let link = Linked::decode(link.clone()).unwrap();
             summary.pending_streams += u64::from(link.is_pending());
             summary.pending_bytes += link.pending_bytes();
-            let told = self.told.get(stream).copied().unwrap_or_default();
+            let told = self.told.get(stream).cloned().unwrap_or_default();
             if link.position() > 0 {
                 assert!(told.incarnation == link.seen.incarnation && link.position() <= told.tail);
             }
@@ -356,7 +357,7 @@ impl World {
         assert!(links.remove("named").is_some());
         for (stream, seen) in self.streams.iter().filter(|(_, seen)| seen.exists()) {
             let link = Linked::decode(links.remove(stream).unwrap()).unwrap();
-            assert_eq!((link.seen, link.position()), (*seen, seen.tail), "{stream}");
+            assert_eq!((&link.seen, link.position()), (seen, seen.tail), "{stream}");
             assert!(self.watches.contains(stream), "{stream}");
         }
         assert_eq!(links, BTreeMap::new());
@@ -507,7 +508,9 @@ fn bounded_read_has_all_links_that_were_sent() {
         tail: 5,
         ..StreamPosition::default()
     };
-    world.streams.extend(names.iter().map(|name| (name.clone(), created)));
+    world
+        .streams
+        .extend(names.iter().map(|name| (name.clone(), created.clone())));
     let watching = Watching {
         number: world.load(&Selection::Head).number,
         set: StreamPositions::default(),

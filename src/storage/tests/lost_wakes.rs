@@ -82,6 +82,7 @@ impl World {
 
     fn position(&self, stream: &str) -> StreamPosition {
         let position = self.store.head(stream).map(|head| StreamPosition {
+            history: head.history.encode(),
             incarnation: head.incarnation.id,
             tail: head.next_offset.position(),
             gone: false,
@@ -180,7 +181,7 @@ impl World {
                     let change = Notify {
                         number: watcher.number,
                         stream: notification.stream.clone(),
-                        seen: notification.seen,
+                        seen: notification.seen.clone(),
                         is_match: watcher.matched.is_some(),
                     };
                     self.run("s", Action::Notify(change));

@@ -49,7 +49,7 @@ fn times(kind: Kind, links: usize) -> [Duration; 3] {
         ..Create::default()
     };
     run(&store, Action::Create(create));
-    let all: StreamPositions = streams.iter().map(|stream| (stream.clone(), seen)).collect();
+    let all: StreamPositions = streams.iter().map(|stream| (stream.clone(), seen.clone())).collect();
     let found = Match {
         number: 7,
         found: all.clone(),
@@ -72,11 +72,14 @@ fn times(kind: Kind, links: usize) -> [Duration; 3] {
             times[at].push(began.elapsed());
             response
         };
-        let seen = StreamPosition { tail: position, ..seen };
+        let seen = StreamPosition {
+            tail: position,
+            ..seen.clone()
+        };
         let change = Notify {
             number: 7,
             stream: stream.clone(),
-            seen,
+            seen: seen.clone(),
             is_match: false,
         };
         timed(0, Action::Notify(change));

@@ -305,7 +305,7 @@ impl History {
                         let change = Notify {
                             number: watcher.number,
                             stream: note.stream.clone(),
-                            seen: note.seen,
+                            seen: note.seen.clone(),
                             is_match: watcher.matched.is_some(),
                         };
                         self.run(&watcher.id, Action::Notify(change));
@@ -320,12 +320,12 @@ impl History {
                     let watcher = Watcher {
                         id: id.to_owned(),
                         number: known.number,
-                        seen: link.seen,
+                        seen: link.seen.clone(),
                         matched: None,
                     };
                     match self.run(stream, Action::Watch(watcher)).into_result() {
                         Ok(Response::Moved(now)) => moved.push((stream.clone(), now)),
-                        _ => set.push((stream.clone(), link.seen)),
+                        _ => set.push((stream.clone(), link.seen.clone())),
                     }
                 }
                 let watching = Watching {

@@ -88,7 +88,10 @@ fn append_stores_one_notification_for_all_watchers(store: &mut Store) {
     store.created("x", text_stream());
     let before = seen(store, "x");
     for id in ["a", "b"] {
-        assert_eq!(run(store, "x", watcher(id, before)), Ok(Response::Done(Nothing {})));
+        assert_eq!(
+            run(store, "x", watcher(id, before.clone())),
+            Ok(Response::Done(Nothing {}))
+        );
     }
     let told = |store: &Store| notes(&**store.storage(), 10, 10, |_| true).unwrap();
     assert_eq!(told(store), []);
@@ -125,7 +128,7 @@ fn many_watchers_are_each_notified_once(store: &mut Store) {
             ..Command::default()
         })
     };
-    store.apply(ids.clone().map(|id| watch(&id, before)).collect());
+    store.apply(ids.clone().map(|id| watch(&id, before.clone())).collect());
     store.append("x", text("one")).unwrap();
     // This append stores no notification.
     store.append("x", text("two")).unwrap();
@@ -135,7 +138,7 @@ fn many_watchers_are_each_notified_once(store: &mut Store) {
         let those: Vec<String> = note.watchers.iter().map(|watcher| watcher.id.clone()).collect();
         run(store, "x", Action::Settle(note)).unwrap();
         // They set new watches at once, at a later position than the notification's.
-        store.apply(those.iter().map(|id| watch(id, now)).collect());
+        store.apply(those.iter().map(|id| watch(id, now.clone())).collect());
         told.extend(those);
         assert!(told.len() <= 1100, "some are told again");
     }
@@ -148,7 +151,7 @@ fn notifications_share_their_bytes_from_any_stream_on(store: &mut Store) {
         store.created(stream, text_stream());
         let before = seen(store, stream);
         for number in 0..20 {
-            run(store, stream, watcher(&format!("{number:0500}"), before)).unwrap();
+            run(store, stream, watcher(&format!("{number:0500}"), before.clone())).unwrap();
         }
         store.append(stream, text("one")).unwrap();
     }
@@ -203,7 +206,7 @@ fn expiry_and_recreate_notify_watchers(store: &mut Store) {
     store.created("x", text_stream().lasting(Lifetime::Ttl(10)));
     let first = told(store).unwrap();
     assert!(first.exists());
-    run(store, "x", watcher("a", first)).unwrap();
+    run(store, "x", watcher("a", first.clone())).unwrap();
     store.pass_seconds(11);
     let cutoff = store.at();
     store.apply(vec![commands::expire(cutoff, 10)]);

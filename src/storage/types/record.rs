@@ -3,7 +3,9 @@
 use std::ops::Range;
 
 use weir_mutant::Mutant;
-use weir_protocol::{ContentType, Described, Feature, Incarnation, Lifetime, Offset, StreamName, Timestamp};
+use weir_protocol::{
+    ContentType, Described, Feature, History, Incarnation, Lifetime, Offset, StreamName, Timestamp, slot,
+};
 
 use crate::types::error::StorageError;
 use crate::types::limits::MAX_LIFE_ERROR_MS;
@@ -50,6 +52,11 @@ pub struct StreamRecord {
     pub(crate) retention: RetentionState,
     pub(crate) writer: Option<WriterTimeout>,
     pub(crate) import: Option<Box<PendingImport>>,
+    pub(crate) history: History,
+    /// See [`crate::command::Append::epoch`]. That of the last append with messages.
+    pub(crate) epoch: u32,
+    /// The checksum of the messages with which it was created. `None` if it was imported, or is from before version 11 of the rules.
+    pub(crate) created_with: Option<u32>,
 }
 
 /// An unfinished import. Its parts are the stream's bytes from `start` to the tail.
@@ -181,7 +188,30 @@ impl StreamRecord {
             retention: RetentionState::default(),
             writer: None,
             import: None,
+            history: History::default(),
+            epoch: 0,
+            created_with: None,
         }
+    }
+
+    /// Gives the bytes from `end` on a new tag.
+    pub(crate) fn branch(&mut self, name: &StreamName, end: Offset, rules: RulesVersion, at: Moment) {
+        if rules.has(Feature::Histories) {
+            // Streams of one name that are created at the same moment have different ids.
+            let suffix = (u64::from(slot::of_name(name.as_str())) * 7 + self.id) % 1000;
+            let seed = at.wall.as_millis().wrapping_mul(1000).wrapping_add(suffix);
+            self.history = self.history.branch(end, seed);
+        }
+    }
+
+    /// The tail as clients see it.
+    pub(crate) fn next_offset(&self) -> Offset {
+        self.history.label(self.visible_tail())
+    }
+
+    /// Whether a command's offset stands for this stream's bytes. Earlier rules know no tags.
+    pub(crate) fn admits(&self, offset: Offset, rules: RulesVersion) -> bool {
+        !rules.has(Feature::Histories) || self.history.admits(offset)
     }
 
     /// Whether none of its positions lies beyond the tail. No other record is stored or decoded.
@@ -228,7 +258,7 @@ impl StreamRecord {
 
     /// The first offset that clients can read.
     pub(crate) fn earliest(&self) -> Offset {
-        self.retention.window().earliest
+        self.history.label(self.retention.window().earliest)
     }
 
     /// The positions of its own bytes that the store must have rows for.
@@ -256,9 +286,17 @@ impl StreamRecord {
         self.tail.position() - self.base.position() - self.retention.freed_bytes
     }
 
+    /// When its lifetime ends, on that lifetime's clock.
+    fn end_of_life(&self) -> Option<Timestamp> {
+        if self.retention.retains_all() {
+            return None;
+        }
+        self.lifetime.deadline(self.touched_at)
+    }
+
     /// When it expires, on the wall clock.
     pub(crate) fn expires_at(&self, now: Moment) -> Option<Timestamp> {
-        let deadline = self.lifetime.deadline(self.touched_at)?;
+        let deadline = self.end_of_life()?;
         Some(match self.lifetime {
             Lifetime::Ttl(_) => now.wall_at(deadline),
             Lifetime::Forever | Lifetime::ExpiresAt(_) => deadline,
@@ -271,7 +309,7 @@ impl StreamRecord {
             Lifetime::Forever | Lifetime::ExpiresAt(_) => now.wall >= deadline,
         };
         match self.state {
-            State::Live => self.lifetime.deadline(self.touched_at).is_some_and(has_passed),
+            State::Live => self.end_of_life().is_some_and(has_passed),
             State::Deleted => false,
             State::Expired | State::Importing => true,
         }
@@ -310,16 +348,16 @@ impl StreamRecord {
         let expiry = match self.lifetime {
             // Its life begins when it is published.
             _ if self.state == State::Importing => None,
-            Lifetime::Forever | Lifetime::Ttl(_) => self.lifetime.deadline(self.touched_at),
+            Lifetime::Forever | Lifetime::Ttl(_) => self.end_of_life(),
             // A stream has one entry in the index, and so one clock. If this estimate is early, the sweep makes another.
-            Lifetime::ExpiresAt(end) => Some(now.steady_at(end)),
+            Lifetime::ExpiresAt(_) => self.end_of_life().map(|end| now.steady_at(end)),
         };
         let first = expiry.map_or(timeout, |expiry| expiry.min(timeout));
         Some(Timestamp::from_millis(first.as_millis().min(!STEADY) | STEADY))
     }
 
     fn expiry_deadline(&self, rules: RulesVersion) -> Option<Timestamp> {
-        let deadline = self.lifetime.deadline(self.touched_at)?;
+        let deadline = self.end_of_life()?;
         let is_steady = rules.has(Feature::SteadyClock) && matches!(self.lifetime, Lifetime::Ttl(_));
         // Without this cap, a TTL of millions of years is due in every sweep.
         let last = if rules.has(Feature::EndlessTtls) {
@@ -371,9 +409,10 @@ impl StreamRecord {
             self.retention.window(),
             self.retention.snapshot.and_then(Offset::new),
         );
+        described.own_retention = self.retention.own_retention();
         described.writer_timeout = self.writer.map(|writer| writer.seconds);
         described.is_abandoned = self.writer.is_some_and(|writer| writer.has_fired);
-        described
+        described.labelled(&self.history)
     }
 
     /// The stored form, which every later release can decode.
@@ -439,6 +478,12 @@ struct Encoded {
     writer: Option<WriterTimeout>,
     #[prost(message, optional, boxed, tag = "22")]
     import: Option<Box<PendingImport>>,
+    #[prost(uint64, repeated, tag = "23")]
+    history: Vec<u64>,
+    #[prost(uint32, tag = "24")]
+    epoch: u32,
+    #[prost(uint32, optional, tag = "25")]
+    created_with: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -502,6 +547,9 @@ impl From<&StreamRecord> for Encoded {
             retention: (record.retention != RetentionState::default()).then(|| record.retention.clone()),
             writer: record.writer,
             import: record.import.clone(),
+            history: record.history.encode(),
+            epoch: record.epoch,
+            created_with: record.created_with,
         }
     }
 }
@@ -548,6 +596,9 @@ impl Encoded {
             retention,
             writer: self.writer,
             import: self.import,
+            history: History::decode(&self.history)?,
+            epoch: self.epoch,
+            created_with: self.created_with,
         })
     }
 }
@@ -642,6 +693,9 @@ mod tests {
                 (one, other, message_count, producers),
                 ([closed, is_watched], closed_by, last_stream_seq, producer_cursor),
             )| StreamRecord {
+                history: History::default(),
+                epoch: 0,
+                created_with: None,
                 id,
                 state,
                 content_type,

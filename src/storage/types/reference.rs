@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut};
-use weir_protocol::{ContentType, Incarnation, Lifetime, Offset, Run, StreamName, Timestamp};
+use weir_protocol::{ContentType, History, Incarnation, Lifetime, Offset, Run, StreamName, Timestamp};
 
 use crate::types::error::StorageError;
 
@@ -108,6 +108,8 @@ pub struct Retained {
     pub inherited_lifetime: bool,
     /// How many forks the chain has, this one included. 0 before version 4 of the rules.
     pub depth: u32,
+    /// The source's history.
+    pub history: History,
 }
 
 /// A fork's boundary in its source, found by reading, because the bytes before it are in another group.
@@ -192,6 +194,8 @@ pub struct ReferencePage {
 pub struct Inherited {
     /// The stream's incarnation.
     pub incarnation: Incarnation,
+    /// Its history.
+    pub history: History,
     /// Its content type.
     pub content_type: ContentType,
     /// Its tail.

@@ -95,11 +95,28 @@ pub(crate) struct RetentionState {
     /// Whether the policy of `policy_limits` deletes the stream once its last message is too old.
     #[prost(bool, tag = "18")]
     pub(crate) deletes_when_empty: bool,
+    /// The size of the append at `snapshot`. 0 if it is not known.
+    #[prost(uint64, tag = "19")]
+    pub(crate) snapshot_bytes: u64,
+    /// Whether `policy_limits` hold beside the stream's own. Before version 11 of the rules they did not, and such a stream comes
+    /// under its policy only when that changes, so that an upgrade drops nothing.
+    #[prost(bool, tag = "20")]
+    pub(crate) is_bound: bool,
 }
 
 impl RetentionState {
     pub(crate) fn limits(&self) -> Limits {
-        self.own_limits.or(self.policy_limits).unwrap_or_default()
+        match (self.own_limits, self.policy_limits) {
+            (Some(_), Some(Limits { bytes, seconds })) if self.is_bound => {
+                self.own_retention().under(Retention { bytes, seconds }).into()
+            }
+            (own, policy) => own.or(policy).unwrap_or_default(),
+        }
+    }
+
+    /// Whether a policy keeps all of the stream, whatever its own limits and its lifetime say.
+    pub(crate) fn retains_all(&self) -> bool {
+        self.is_bound && self.policy_limits == Some(Limits::default())
     }
 
     /// The limits that the stream was created with, without those of a policy.
@@ -119,12 +136,12 @@ impl RetentionState {
 
     /// When its policy deletes the stream. A stream that never had a message is not deleted.
     pub(crate) fn deletion_time(&self, tail: Offset) -> Option<u64> {
-        let applies = self.deletes_when_empty && self.own_limits.is_none() && tail > Offset::ZERO;
+        let applies = self.deletes_when_empty && (self.is_bound || self.own_limits.is_none()) && tail > Offset::ZERO;
         if !applies {
             return None;
         }
         let written_at = self.written_at?;
-        let period_ms = self.limits().period_ms()?;
+        let period_ms = self.policy_limits?.period_ms()?;
         Some(written_at.saturating_add(period_ms))
     }
 

@@ -47,7 +47,9 @@ impl RulesVersion {
 
     /// The rules of subscriptions, if there are any.
     pub(crate) fn of_subscriptions(self) -> Option<Rules> {
-        if self.has(Feature::SubscriptionOptions) {
+        if self.has(Feature::SubscriptionEnds) {
+            Some(Rules::V11)
+        } else if self.has(Feature::SubscriptionOptions) {
             Some(Rules::V5)
         } else if self.has(Feature::SubscriptionLimits) {
             Some(Rules::V4)

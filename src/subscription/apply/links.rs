@@ -29,7 +29,10 @@ impl Subscription {
         if self.match_at.is_none() || self.catches_up {
             let matches = self.matcher(context);
             for (stream, seen) in link.pairs().filter(|(stream, seen)| seen.exists() && matches(stream)) {
-                let linked = self.links.entry(stream.clone()).or_insert_with(|| begin_at_base(*seen));
+                let linked = self
+                    .links
+                    .entry(stream.clone())
+                    .or_insert_with(|| begin_at_base(seen.clone()));
                 linked.glob = true;
             }
         }
@@ -112,7 +115,7 @@ impl Subscription {
                 continue;
             }
             let begin = if self.catches_up { begin_at_base } else { begin_at_tail };
-            let link = self.links.entry(stream.clone()).or_insert_with(|| begin(*seen));
+            let link = self.links.entry(stream.clone()).or_insert_with(|| begin(seen.clone()));
             link.glob = true;
         }
         if scan.is_last {
@@ -132,7 +135,7 @@ impl Subscription {
         if let Some(link) = self.links.get_mut(&change.stream) {
             link.watched = false;
         }
-        self.observe(&change.stream, change.seen, context);
+        self.observe(&change.stream, &change.seen, context);
         self.revise_wake(context);
         self.wake(Some(&change.stream), context);
         Ok(())
@@ -189,7 +192,7 @@ impl Subscription {
 
     pub(super) fn observe_all(&mut self, seen: &StreamPositions, context: &Context) {
         for (stream, seen) in seen.pairs() {
-            self.observe(stream, *seen, context);
+            self.observe(stream, seen, context);
         }
     }
 
@@ -213,11 +216,11 @@ impl Subscription {
                 if context.rules.follows_trims() {
                     link.advance(now);
                 }
-                link.seen = *now;
+                link.seen = now.clone();
                 link.cursor = link.cursor.map(|cursor| cursor.min(now.tail));
             } else {
-                link.seen = *now;
-                link.cursor = begin_at_base(*now).cursor;
+                link.seen = now.clone();
+                link.cursor = begin_at_base(now.clone()).cursor;
             }
         }
         if self.config.pattern.is_some() {
@@ -231,35 +234,41 @@ impl Subscription {
     }
 
     /// Records a linked stream's position. Ignores one that is older than the known position.
-    pub(super) fn observe(&mut self, stream: &str, seen: StreamPosition, context: &Context) {
+    pub(super) fn observe(&mut self, stream: &str, seen: &StreamPosition, context: &Context) {
         let Some(link) = self.links.get_mut(stream) else {
             return;
         };
-        let previous = link.seen;
+        let previous = link.seen.clone();
         if seen.incarnation < previous.incarnation || seen.incarnation == 0 {
             return;
         }
+        let mut missed = 0;
         if seen.incarnation == previous.incarnation {
             if context.rules.follows_trims() {
-                link.advance(&seen);
+                link.advance(seen);
             } else {
                 link.seen.tail = previous.tail.max(seen.tail);
             }
             link.seen.gone |= seen.gone;
         } else {
-            link.seen = seen;
+            missed += u64::from(link.is_pending());
+            link.seen = seen.clone();
             link.trimmed_bytes = 0;
-            link.cursor = begin_at_base(seen).cursor;
-            if previous.incarnation != 0 {
-                link.sent = None;
-                // Offsets restart, so a worker that read the old incarnation must not acknowledge the new one.
-                match &self.wake {
-                    Some(_) if !context.rules.fences_per_stream() => self.next_wake(context),
-                    Some(wake) if wake.holder.is_some() || self.config.is_webhook() => {
-                        link.recreated_in = Some(self.generation)
-                    }
-                    _ => {}
+            link.cursor = begin_at_base(seen.clone()).cursor;
+        }
+        if context.rules.counts_missed_streams() {
+            let is_news = !previous.gone || seen.incarnation != previous.incarnation;
+            self.missed_streams += missed + u64::from(is_news && seen.gone && link.seen.tail > link.position());
+        }
+        if ![0, seen.incarnation].contains(&previous.incarnation) {
+            link.sent = None;
+            // Offsets restart, so a worker that read the old incarnation must not acknowledge the new one.
+            match &self.wake {
+                Some(_) if !context.rules.fences_per_stream() => self.next_wake(context),
+                Some(wake) if wake.holder.is_some() || self.config.is_webhook() => {
+                    link.recreated_in = Some(self.generation)
                 }
+                _ => {}
             }
         }
         if self.wake.is_none() && seen.gone {

@@ -111,11 +111,7 @@ impl Subscription {
         create: Create,
         context: &Context,
     ) -> (Change, Result<Response, Refusal>) {
-        let owner = if context.rules.records_owners() {
-            create.owner
-        } else {
-            None
-        };
+        let owner = create.owner.and_then(|owner| owner.stored_by(context.rules));
         if let Some(mut before) = before {
             if before.config != create.config {
                 return (Change::None, Err(Refusal::exists(&id)));

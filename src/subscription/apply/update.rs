@@ -19,8 +19,8 @@ impl Subscription {
                 ));
             }
             config.webhook_url = update.webhook_url;
-            if update.login.is_some() {
-                self.owner = update.login;
+            if let Some(login) = update.login {
+                self.owner = login.stored_by(context.rules);
             }
         }
         if let Some(headers) = update.webhook_headers {

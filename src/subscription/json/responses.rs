@@ -27,6 +27,9 @@ pub struct Subscription {
     pub lease_ttl_ms: u64,
     #[serde(default)]
     pub linked_streams: usize,
+    /// How many streams expired or were deleted with unacknowledged messages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missed_streams: Option<u64>,
     /// How many links `streams` omits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub more_streams: Option<usize>,
@@ -68,10 +71,14 @@ pub struct Subscription {
     pub webhook: Option<Webhook>,
 }
 
-/// Has one of its fields.
+/// Has `subject` or `token`.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(inline))]
 pub struct Creator {
+    /// When the JWT expires. The subscription is suspended then, unless its create is repeated with a later one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schemars", schemars(extend("format" = "date-time")))]
+    pub expires_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schemars", schemars(extend("nullable" = true)))]
     pub subject: Option<Option<String>>,

@@ -203,7 +203,7 @@ fn tell_of_gone(world: &mut World) {
     let gone = looked.pairs().filter(|(_, seen)| seen.gone);
     let watching = Watching {
         number: world.state().number,
-        moved: gone.map(|(stream, seen)| (stream.clone(), *seen)).collect(),
+        moved: gone.map(|(stream, seen)| (stream.clone(), seen.clone())).collect(),
         ..Watching::default()
     };
     world.run(Action::Watching(watching)).unwrap();
@@ -270,7 +270,7 @@ fn restore_resets_links_to_restored_streams() {
     world.settle();
     assert!(world.state().links.values().all(|link| link.watched));
     // The copy of `a` is older than that of the subscription, `b` has another incarnation, and `c` was deleted.
-    let [a, b, c] = ["a", "b", "c"].map(|stream| world.streams[stream]);
+    let [a, b, c] = ["a", "b", "c"].map(|stream| world.streams[stream].clone());
     let earlier = StreamPosition { tail: 4, ..a };
     let another = StreamPosition {
         incarnation: b.incarnation + 1,
@@ -375,7 +375,7 @@ fn unlink_keeps_cursor_if_pattern_matches() {
     let matched = weir_subscription::Notify {
         number,
         stream: "a".to_owned(),
-        seen: world.streams["a"],
+        seen: world.streams["a"].clone(),
         is_match: true,
     };
     world.run(Action::Notify(matched)).unwrap();
@@ -385,7 +385,7 @@ fn unlink_keeps_cursor_if_pattern_matches() {
     assert_eq!((link.explicit, link.glob, link.cursor), (false, true, Some(4)));
 
     // Nothing matches any more once the stream is gone.
-    let seen = world.streams["a"];
+    let seen = world.streams["a"].clone();
     world
         .run(Action::Link([("a".to_owned(), seen)].into_iter().collect()))
         .unwrap();
@@ -443,14 +443,14 @@ fn matched(world: &World, stream: &str) -> Action {
     Action::Notify(Notify {
         number: world.state().number,
         stream: stream.to_owned(),
-        seen: world.streams[stream],
+        seen: world.streams[stream].clone(),
         is_match: true,
     })
 }
 
 /// The result of a scan for streams that match the pattern.
 fn found(world: &World, streams: &[&str]) -> Action {
-    let seen = |stream: &&str| ((*stream).to_owned(), world.streams[*stream]);
+    let seen = |stream: &&str| ((*stream).to_owned(), world.streams[*stream].clone());
     Action::Match(Match {
         number: world.state().number,
         found: streams.iter().map(seen).collect(),
@@ -527,7 +527,7 @@ fn wake_defers_streams_over_limit_to_next_wake() {
         (
             format!("stream/{number:06}"),
             Linked {
-                seen,
+                seen: seen.clone(),
                 ..Linked::default()
             },
         )

@@ -100,14 +100,14 @@ impl World {
 
     pub(crate) fn looked(&self) -> StreamPositions {
         let known = self.state().links.keys();
-        let look = |stream: &String| (stream.clone(), self.streams.get(stream).copied().unwrap_or_default());
+        let look = |stream: &String| (stream.clone(), self.streams.get(stream).cloned().unwrap_or_default());
         known.map(look).collect()
     }
 
     /// Notifies the subscription of watched streams that have changed.
     fn relay(&mut self) {
         for (stream, seen) in self.watches.clone() {
-            let now = self.streams.get(&stream).copied().unwrap_or_default();
+            let now = self.streams.get(&stream).cloned().unwrap_or_default();
             if seen.differs(&now) {
                 let number = self.state().number;
                 self.watches.remove(&stream);
@@ -135,7 +135,7 @@ impl World {
             if duties.watches.is_empty() {
                 return;
             }
-            let now = |stream: &String| self.streams.get(stream).copied().unwrap_or_default();
+            let now = |stream: &String| self.streams.get(stream).cloned().unwrap_or_default();
             let (moved, set): (Vec<_>, Vec<_>) = duties
                 .watches
                 .into_iter()
@@ -148,8 +148,12 @@ impl World {
                     .collect(),
                 set: set.into_iter().collect(),
             };
-            self.watches
-                .extend(watching.set.pairs().map(|(stream, seen)| (stream.clone(), *seen)));
+            self.watches.extend(
+                watching
+                    .set
+                    .pairs()
+                    .map(|(stream, seen)| (stream.clone(), seen.clone())),
+            );
             self.run(Action::Watching(watching)).unwrap();
         }
     }

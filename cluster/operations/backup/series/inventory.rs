@@ -323,6 +323,7 @@ fn read_summary(location: &Folder) -> Result<Summary, BackupError> {
         cluster: manifest.cluster,
         completed_at: manifest.provenance.completed_at(),
         run: manifest.provenance.run(),
-        began_empty,
+        began_empty: began_empty.or(manifest.provenance.began_empty),
+        is_of_copy: manifest.provenance.is_of_copy,
     })
 }

@@ -261,8 +261,10 @@ pub(super) struct Summary {
     pub(super) completed_at: Option<SystemTime>,
     /// From its exact beginning until it was complete.
     pub(super) run: Option<Range<SystemTime>>,
-    /// Whether its cluster was neither restored nor copied from another one. Only a point records that.
+    /// Whether its cluster was neither restored nor copied from another one. Earlier releases record that only in points.
     pub(super) began_empty: Option<bool>,
+    /// Whether its cluster was a copy that had not been promoted.
+    pub(super) is_of_copy: bool,
 }
 
 /// The facts that are too costly to fetch for every member, so that a decision asks for those that it needs.

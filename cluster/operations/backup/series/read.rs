@@ -1,5 +1,6 @@
 //! Answers the questions of the commands that read a series.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::SystemTime;
 
@@ -8,12 +9,12 @@ use weir_bucket::Folder;
 use super::gaps::{Gap, gaps};
 use super::inventory::{Inventory, ListedBackup, Scope};
 use super::listing::{BackupState, Details as _, Member};
-use super::select::{refusal, select, time_of};
+use super::select::{choices, refusal, select, time_of};
 use super::timeline::select_since;
-use crate::operations::backup::BackupError;
 use crate::operations::backup::folder::subfolder;
 use crate::operations::backup::latest::Latest;
-use crate::operations::backup::names::FILE;
+use crate::operations::backup::names::{self, FILE};
+use crate::operations::backup::{BackupError, Manifest};
 
 const UNLISTED: &str = "the folder cannot be listed, so it may have later backups";
 
@@ -54,6 +55,29 @@ impl Restorable {
 }
 
 impl Inventory {
+    /// The last readable manifest of each cluster in the series that a backup or a point belongs to. There are none if that cannot
+    /// be listed, as reading a backup needs no permission to list.
+    pub(in super::super) fn last_manifests_around(backup: &Folder) -> Vec<Manifest> {
+        let folder = names::chain_of(backup).map_or_else(|| backup.clone(), |(chain, _)| chain);
+        let name = folder.path().file_name().and_then(|name| name.to_str());
+        let parent = name.and_then(names::cluster_of).and_then(|_| folder.parent());
+        let series = parent.and_then(|parent| Self::load(&parent).ok());
+        let Some(series) = series.or_else(|| Self::load(&folder).ok()) else {
+            return Vec::new();
+        };
+        let mut manifests = BTreeMap::new();
+        for member in series.listing.finished().rev().chain(&series.listing.top_level) {
+            let last: &mut Option<Manifest> = manifests.entry(member.cluster()).or_default();
+            if last.is_none() {
+                let choices = choices(member, &series, None).unwrap_or_default();
+                *last = choices
+                    .iter()
+                    .find_map(|choice| Manifest::read(&series.location(choice).ok()?).ok());
+            }
+        }
+        manifests.into_values().flatten().collect()
+    }
+
     /// All backups, in the order in which they began.
     #[must_use]
     pub fn list(&self) -> Vec<ListedBackup> {

@@ -119,7 +119,7 @@ pub(super) fn is_interlude(listing: &Listing, details: &impl Details, member: &M
         return false;
     };
     last_time(member.cluster()).is_some_and(|end| end < resumed_until)
-        && began_empty(listing, details, &Choice::whole(member)).unwrap_or(false)
+        && began_empty(listing, details, &Choice::whole(member)).is_ok_and(|began_empty| began_empty == Some(true))
 }
 
 pub(super) fn describe_interlude(member: &Member) -> String {
@@ -152,43 +152,43 @@ fn refuse_concurrent_cluster(
     Ok(())
 }
 
-/// Fails if a cluster with points began empty after another one. A job follows nodes that have lost all their volumes.
+/// Fails unless a cluster is known to have replaced the one before it. A job follows nodes that have lost all their volumes, and a
+/// copy for staging may run its original's job.
 fn refuse_unrelated(listing: &Listing, details: &impl Details, selected: &Choice<'_>) -> Result<(), BackupError> {
     let Some(foreign) = last_foreign(listing, details, selected.member) else {
         return Ok(());
     };
-    if !began_empty(listing, details, selected)? {
-        return Ok(());
-    }
+    let is_of_copy = details.summary(selected).is_some_and(|summary| summary.is_of_copy);
+    let cluster = match began_empty(listing, details, selected)? {
+        Some(true) => "began empty, so it lacks the streams of the earlier clusters in this series",
+        Some(false) if is_of_copy => "is a copy, and was not promoted",
+        Some(false) => return Ok(()),
+        None => "may not have the streams of the earlier clusters in this series",
+    };
     let problem = format!(
-        "{} belongs to a cluster that began empty, so it lacks the streams of the earlier clusters in this series. \
-         Give that folder explicitly, or an earlier backup such as {}",
+        "{} belongs to a cluster that {cluster}. Give that folder explicitly, or an earlier backup such as {}",
         selected.member.name,
         listing.path.join(&foreign.name).display()
     );
     Err(refusal(listing, &problem))
 }
 
-/// Whether any readable point says that the cluster of `selected` began empty.
-fn began_empty(listing: &Listing, details: &impl Details, selected: &Choice<'_>) -> Result<bool, BackupError> {
+/// Whether the cluster of `selected` began empty, if any of its readable backups says so.
+fn began_empty(listing: &Listing, details: &impl Details, selected: &Choice<'_>) -> Result<Option<bool>, BackupError> {
     let says = |choice: &Choice<'_>| details.summary(choice)?.began_empty;
     if let Some(began_empty) = says(selected) {
-        return Ok(began_empty);
+        return Ok(Some(began_empty));
     }
     let own = listing
-        .members
-        .iter()
+        .finished()
         .filter(|member| member.cluster() == selected.member.cluster());
-    for chain in own.rev().filter(|member| member.is_chain) {
-        if let Some(began_empty) = choices(chain, details, None)?
-            .iter()
-            .take(ORIGIN_ATTEMPTS)
-            .find_map(says)
-        {
-            return Ok(began_empty);
+    for member in own.rev() {
+        let choices = choices(member, details, None)?;
+        if let Some(began_empty) = choices.iter().take(ORIGIN_ATTEMPTS).find_map(says) {
+            return Ok(Some(began_empty));
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 pub(super) fn refusal(listing: &Listing, problem: &str) -> BackupError {

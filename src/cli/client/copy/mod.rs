@@ -232,6 +232,10 @@ fn report(transfers: &Transfers, json: bool) -> Result<(), ClientError> {
                 .to_owned(),
             Exit::NotFound,
         ),
+        None if transfers.values().any(|transfer| transfer.trimmed_bytes > 0) => (
+            "a target is trimmed, and lacks messages of its source: do not delete the source".to_owned(),
+            Exit::Conflict,
+        ),
         None => return printed,
     };
     Err(ClientError::Incomplete { summary, exit })

@@ -31,7 +31,7 @@ pub(super) struct SourceArgs {
     /// Copy the streams listed in this file, one name per line; - is standard input
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     names: Option<PathBuf>,
-    /// Copy the streams whose names begin with this text, or all streams with ''; the source must be Weir
+    /// Copy the streams at and below this path, or all streams with ''; the source must be Weir
     #[arg(long, conflicts_with = "names", value_parser = source_prefix, help_heading = HEADING)]
     prefix: Option<Prefix>,
     /// A file with the source's bearer token; the source never gets the target's credentials
@@ -134,8 +134,9 @@ impl<'a> Source<'a> {
                 Selection::Fixed([(name, root.clone())].into())
             }
         };
-        let selects_copies = |prefix: &str| name.is_none_or(|name| format!("{name}/{prefix}").starts_with(prefix));
-        let may_list_copies = args.prefix.as_ref().is_some_and(|prefix| selects_copies(&prefix.value));
+        let selects_copies =
+            |prefix: &Prefix| name.is_none_or(|name| stream_name::selects(prefix, &format!("{name}/{}", prefix.value)));
+        let may_list_copies = args.prefix.as_ref().is_some_and(selects_copies);
         if may_list_copies && client.url() == target.url() {
             return Err(copy_loop_error());
         }
@@ -209,9 +210,7 @@ impl<'a> Source<'a> {
                 Exit::NotFound => error.and("only Weir lists its streams: use --names for other servers"),
                 _ => error,
             })?;
-        if names.is_empty() {
-            stream_name::refuse_mistake(prefix)?;
-        }
+        let names = stream_name::select(prefix, names)?;
         let locate = |name: &StreamName| {
             let located = locate(name.as_str(), &self.root, self.below);
             located.map_err(|cause| ClientError::Argument(format!("{name}: {cause}")))

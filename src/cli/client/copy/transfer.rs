@@ -54,7 +54,7 @@ pub(super) struct Transfer {
     is_weir: bool,
     copied_bytes: u64,
     /// How much of the source the target has lost to trims.
-    trimmed_bytes: u64,
+    pub(super) trimmed_bytes: u64,
     /// Why the state is [`State::Failed`].
     error: Option<String>,
 }

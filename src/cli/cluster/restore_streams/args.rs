@@ -28,7 +28,7 @@ pub(in super::super) struct RestoreStreamsArgs {
     /// The streams to bring back
     #[arg(group = "streams", value_name = "NAME", value_parser = existing_stream)]
     names: Vec<StreamArg>,
-    /// Bring back all streams whose names begin with this text
+    /// Bring back the streams at and below this path
     #[arg(long, group = "streams", value_parser = stream_prefix)]
     pub(super) prefix: Option<Prefix>,
     /// Bring back the streams listed in this file, one name per line; - is standard input

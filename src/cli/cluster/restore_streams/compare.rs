@@ -4,13 +4,13 @@ use std::io;
 use std::ops::Range;
 
 use bytes::{Buf as _, Bytes};
-use reqwest::StatusCode;
+use reqwest::{Method, StatusCode};
 use serde_json::value::RawValue;
 use weir_cluster::points::{LastSeen, Spool};
-use weir_protocol::StreamName;
+use weir_protocol::{Offset, StreamName};
 
 use super::target::RETRY_TIME;
-use crate::client::{ApiClient, ClientError, in_incarnation, is_same_json, offset_at, retry};
+use crate::client::{ApiClient, ClientError, in_incarnation, is_same_json, retry};
 
 /// The messages of a backup's stream from some position on.
 pub(super) struct Messages<'a> {
@@ -104,10 +104,16 @@ impl<'a> Messages<'a> {
         incarnation: &str,
         positions: Range<u64>,
     ) -> Result<Option<u64>, ClientError> {
+        let head = || in_incarnation(client.stream(Method::HEAD, name), Some(incarnation));
+        let tail = retry(RETRY_TIME, || client.send(head()), is_retryable)
+            .await?
+            .next_offset()?;
+        let tag = Offset::parse(&tail).ok().and_then(Offset::tag);
         let mut at = positions.start;
         while at < positions.end {
             let from = at;
-            let read = || in_incarnation(client.read(name, &offset_at(from), None), Some(incarnation));
+            let offset = Offset::new(from).unwrap_or(Offset::MAX).with_tag(tag).to_string();
+            let read = || in_incarnation(client.read(name, &offset, None), Some(incarnation));
             let page = match retry(RETRY_TIME, || client.send(read()), is_retryable).await {
                 // None of its messages begins there.
                 Err(error) if error.status() == Some(StatusCode::BAD_REQUEST) => return Ok(Some(at)),

@@ -31,7 +31,7 @@ mod write;
 use weir_cluster::points::{Scan, Spool};
 use weir_server::exit::Exit;
 
-use crate::client::{ApiClient, ClientError, print_stderr, refuse_mistake};
+use crate::client::{ApiClient, ClientError, print_stderr, refuse_mistake, selects};
 use crate::format::size;
 use crate::progress::ProgressLine;
 pub(super) use args::RestoreStreamsArgs;
@@ -50,11 +50,7 @@ pub(super) async fn restore_streams(
     args.validate().map_err(ClientError::Argument)?;
     let names = args.names()?;
     let target = Target::open(client).await?;
-    let has_prefix = |name: &str| {
-        args.prefix
-            .as_ref()
-            .is_some_and(|prefix| name.starts_with(&prefix.value))
-    };
+    let has_prefix = |name: &str| args.prefix.as_ref().is_some_and(|prefix| selects(prefix, name));
     let is_selected = |name: &str| has_prefix(name) || names.contains(name) || is_mark(name);
     let mut scan = Scan::new(&is_selected);
     let choice = match args.deleted_since {

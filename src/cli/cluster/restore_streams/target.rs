@@ -106,13 +106,10 @@ impl<'a> Target<'a> {
     /// The limits that a backup's stream gets if it is created under a name.
     pub(super) fn retention_for(&self, stream: &Stream, name: &StreamName) -> Retention {
         let own = stream.own_retention();
-        if own.is_limited() {
-            return own;
-        }
         if self.policies.is_err() {
             return stream.retention();
         }
-        self.policy_of(name).map_or(own, limits_of)
+        self.policy_of(name).map_or(own, |policy| own.under(limits_of(policy)))
     }
 
     pub(super) async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {

@@ -48,6 +48,9 @@ impl Write<'_> {
         if self.incarnation.is_none() {
             settings.extend(settings_of(stream));
         }
+        if self.shift == 0 {
+            settings.push((headers::WEIR_IMPORT_HISTORY, stream.history().to_string()));
+        }
         let mut max_body_bytes = self.target.max_body_bytes;
         if !self.is_irrevocable() {
             max_body_bytes = max_body_bytes.min(PART_BYTES);

@@ -9,7 +9,7 @@
 //! - JSON: an error.
 
 use weir_protocol::api::HeldRead;
-use weir_protocol::{ContentType, Fault, Offset, Read, ReadError, ReadFrom, StreamName};
+use weir_protocol::{ContentType, Fault, Read, ReadError, ReadFrom, StreamName};
 
 use super::catch_up::{IncarnationReader, RECREATED};
 use crate::state::App;
@@ -52,12 +52,16 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Hel
                 },
             }
         }
-        // The offset may be one past the tail.
-        Err(ReadError::OffsetBeyondTail) => {
-            let before = offset.position().checked_sub(1).and_then(Offset::new);
-            match read_from(before.ok_or(ReadError::OffsetBeyondTail)?).await? {
-                data if is_binary(&data.content_type) => Ok(data),
-                _ => Err(ReadError::OffsetBeyondTail),
+        // The offset may be one past the tail, or past the end of its history.
+        Err(error @ (ReadError::OffsetBeyondTail | ReadError::OtherHistory)) => {
+            let is_after_beginning = offset.position() > 1 || offset.tag() == Some(0);
+            let (Some(before), true) = (offset.checked_sub(1), is_after_beginning) else {
+                return Err(error);
+            };
+            match read_from(before).await {
+                Ok(data) if is_binary(&data.content_type) => Ok(data),
+                Ok(_) | Err(ReadError::OffsetInvalid) => Err(error),
+                Err(other) => Err(other),
             }
         }
         result => result,

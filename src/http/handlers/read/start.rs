@@ -3,7 +3,9 @@
 use http::HeaderMap;
 use weir_protocol::api::HeldRead;
 use weir_protocol::reason::FaultReason;
-use weir_protocol::{Consistency, Described, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, headers};
+use weir_protocol::{
+    Consistency, Described, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, headers,
+};
 
 use super::message_boundary;
 use super::query::ReadRequest;
@@ -44,10 +46,11 @@ impl ReadRequest {
     async fn read_from_snapshot(&self, app: &App, max_bytes: u64) -> Result<HeldRead, Problem> {
         for _ in 0..TAIL_ATTEMPTS {
             let end = self.checked_read(app, ReadFrom::Now, max_bytes).await?;
-            let from = end.snapshot.map_or(ReadFrom::Start, ReadFrom::At);
+            // Without a snapshot, only the whole stream gives the state.
+            let from = ReadFrom::At(end.snapshot.unwrap_or(Offset::ZERO));
             let mut first = match self.checked_read(app, from, max_bytes).await {
                 Ok(first) => first,
-                Err(problem) if is_offset_error(&problem) => continue,
+                Err(problem) if is_offset_error(&problem) && end.snapshot.is_some() => continue,
                 Err(problem) => return Err(problem),
             };
             // Retry if the stream was recreated between the two reads, or got its first snapshot.
@@ -73,6 +76,14 @@ impl ReadRequest {
     /// Reads the incarnation that the client requires, if it requires one.
     pub(crate) async fn read_incarnation(&self, app: &App, mut read: Read) -> Result<HeldRead, Problem> {
         let mut result = message_boundary::read(app, &self.name, read).await;
+        if let Err(ReadError::Fault(Fault::Damaged { from, resume, .. })) = &mut result
+            && let Ok(stream) = Box::pin(app.streams().head(&app.client, &self.name, read.consistency)).await
+        {
+            // The client may resume there.
+            for offset in [from, resume].into_iter().flatten() {
+                *offset = stream.history.label(*offset);
+            }
+        }
         let Some(required) = self.incarnation else {
             return Ok(result?);
         };
@@ -85,7 +96,12 @@ impl ReadRequest {
         let actual = match &result {
             Ok(result) => result.incarnation,
             // An offset of another incarnation need not exist in this one.
-            Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid | ReadError::OffsetTrimmed(_)) => {
+            Err(
+                ReadError::OffsetBeyondTail
+                | ReadError::OffsetInvalid
+                | ReadError::OffsetTrimmed(_)
+                | ReadError::OtherHistory,
+            ) => {
                 let stream = app
                     .streams()
                     .head(&app.client, &self.name, Consistency::Linearizable)
@@ -101,7 +117,13 @@ impl ReadRequest {
 
 /// Whether a read failed because its offset is not, or no longer, valid in the stream.
 fn is_offset_error(problem: &Problem) -> bool {
-    problem.is(Code::OffsetTrimmed) || problem.is(Code::OffsetBeyondTail) || problem.is(Code::InvalidOffset)
+    let codes = [
+        Code::OffsetTrimmed,
+        Code::OffsetBeyondTail,
+        Code::InvalidOffset,
+        Code::OffsetGone,
+    ];
+    codes.into_iter().any(|code| problem.is(code))
 }
 
 /// Whether the result of an eventual read may come from a replica that does not have this incarnation yet. An error does not

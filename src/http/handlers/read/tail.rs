@@ -80,7 +80,7 @@ async fn find_end(app: &App, request: &ReadRequest, tail: Tail) -> Result<Descri
         renews: true,
     };
     let before = tail.before.unwrap_or(ReadFrom::Now);
-    let resolve = |end: &Described<ReadResult>| before.offset_in(end.window.earliest, end.next_offset);
+    let resolve = |end: &Described<ReadResult>| before.offset_in(&end.history, end.window.earliest, end.next_offset);
     let mut end = request.read_incarnation(app, read).await?.release();
     // A lagging replica may not know an offset that another replica has returned.
     if resolve(&end).is_err() && read.consistency == Consistency::Eventual {
@@ -108,7 +108,8 @@ async fn read_before(
     };
     let earliest = end.window.earliest;
     if !end.at_tail {
-        end.next_offset = reader.round_down(end.next_offset, earliest).await?;
+        let boundary = reader.round_down(end.next_offset, earliest).await?;
+        end.next_offset = end.history.label(boundary);
         end.start = end.next_offset;
     }
     let start = if tail.before.is_some() {

@@ -76,8 +76,13 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
     }
     let mut options = WriteOptions::from(conditions::of_change(fields)?);
     options.is_snapshot = request::is_snapshot(fields)?;
+    if options.is_snapshot && options.precondition.tail.is_none() {
+        let detail = "Weir-Snapshot needs Stream-Expected-Offset, with the offset up to which the snapshot sums up the \
+                      stream. Otherwise it could hide a message of another writer";
+        return Err(Problem::new(Code::InvalidHeader, detail));
+    }
     let mut append = parse(fields)?;
-    app.check_append(name)?;
+    app.check_append(name, &append)?;
     retention::refuse_change(app, name, fields).await?;
     writer_timeout::refuse_change(app, name, fields).await?;
     let is_keep_alive = writer_timeout::is_keep_alive(fields)?;
@@ -210,7 +215,11 @@ fn respond(appended: &Appended, closes_only: bool, end: Option<Offset>, request:
             && producer.duplicate
             && end <= appended.next_offset
         {
-            response::set(headers, headers::WEIR_END_OFFSET, &end);
+            response::set(
+                headers,
+                headers::WEIR_END_OFFSET,
+                &end.with_tag(appended.next_offset.tag()),
+            );
         }
     }
     response

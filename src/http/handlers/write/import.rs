@@ -6,7 +6,7 @@ use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use weir_protocol::import::{IMPORT_ROOT, MAX_ID_BYTES, Part};
 use weir_protocol::reason::Mismatch;
-use weir_protocol::{CreateError, Offset, WriteError, headers};
+use weir_protocol::{CreateError, History, Offset, WriteError, headers};
 
 use super::{create, framing, retention, writer_timeout};
 use crate::admission::body::Incoming;
@@ -114,6 +114,11 @@ pub(crate) fn parse(headers: &HeaderMap) -> Result<Part, Problem> {
     part.lifetime = create.lifetime;
     part.retention = retention::parse(headers.into())?;
     part.writer_timeout = writer_timeout::of_create(headers.into())?;
+    let history = request::header(headers, headers::WEIR_IMPORT_HISTORY)?
+        .map(History::parse)
+        .transpose();
+    part.history =
+        history.map_err(|_| Problem::new(Code::InvalidHeader, "Weir-Import-History must list ascending offsets"))?;
     part.offset = parse_offset(headers, headers::WEIR_IMPORT_OFFSET)?.unwrap_or(start);
     part.is_snapshot = request::is_snapshot(headers.into())?;
     let invalid_flag = "Weir-Import-Last must be 'true' or 'false'";

@@ -1,6 +1,6 @@
 //! `Weir-Retain-Bytes` and `Weir-Retain-Seconds`.
 
-use weir_protocol::{Consistency, Retention, StreamName, headers};
+use weir_protocol::{Consistency, Described, Retention, StreamMetadata, StreamName, headers};
 
 use crate::request::{self, Fields, parse_integer};
 use crate::response::problem::{Code, Problem};
@@ -24,20 +24,21 @@ pub(crate) async fn refuse_change(app: &App, name: &StreamName, headers: Fields<
     Box::pin(require_limits(app, name, requested)).await
 }
 
-/// Whether the stream has each of the limits that the request names.
-fn has_limits(actual: Retention, requested: Retention) -> bool {
-    let has_bytes = requested.bytes.is_none() || requested.bytes == actual.bytes;
-    let has_seconds = requested.seconds.is_none() || requested.seconds == actual.seconds;
-    has_bytes && has_seconds
+/// Whether each of the limits that the request names is the stream's own, or is in effect.
+fn has_limits(stream: &Described<StreamMetadata>, requested: Retention) -> bool {
+    let own = stream.own_retention;
+    let effective = stream.window.retention;
+    [None, own.bytes, effective.bytes].contains(&requested.bytes)
+        && [None, own.seconds, effective.seconds].contains(&requested.seconds)
 }
 
 async fn require_limits(app: &App, name: &StreamName, requested: Retention) -> Result<(), Problem> {
     let local = app.streams().head(&app.client, name, Consistency::Eventual).await;
-    if local.is_ok_and(|stream| has_limits(stream.window.retention, requested)) {
+    if local.is_ok_and(|stream| has_limits(&stream, requested)) {
         return Ok(());
     }
     let stream = app.streams().head(&app.client, name, Consistency::Linearizable).await?;
-    if has_limits(stream.window.retention, requested) {
+    if has_limits(&stream, requested) {
         return Ok(());
     }
     Err(Problem::new(

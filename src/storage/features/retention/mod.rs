@@ -49,14 +49,13 @@ pub(crate) fn apply(
     at: Moment,
     delete: Delete,
 ) -> Result<bool, StorageError> {
-    let now = at.steady.as_millis();
     let installed = match command.install {
         Some(set) => policy::install(overlay, set.into())?,
         None => false,
     };
-    policy::scan(overlay, command.scan as usize, now)?;
+    policy::scan(overlay, command.scan as usize, at)?;
     for sweep in &command.sweeps {
-        sweep::sweep(overlay, sweep, now, delete)?;
+        sweep::sweep(overlay, sweep, at, delete)?;
     }
     Ok(installed)
 }
@@ -69,7 +68,7 @@ pub(crate) fn install(
     at: Moment,
 ) -> Result<bool, StorageError> {
     let installed = policy::install(overlay, policies)?;
-    policy::scan(overlay, scan as usize, at.steady.as_millis())?;
+    policy::scan(overlay, scan as usize, at)?;
     Ok(installed)
 }
 
@@ -93,7 +92,7 @@ pub(crate) fn created(
     if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
         pins::pin(overlay, &fork.source, pins::ForkId::Local(record.id), record.base)?;
     }
-    policy::refresh(overlay, name, record, now)?;
+    policy::refresh(overlay, name, record, at)?;
     sweep::schedule(overlay, name, record, now);
     Ok(())
 }

@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use weir_protocol::{Feature, StreamName};
 
 use super::key::Key;
-use super::{GroupPolicies, PolicyState, Totals, pattern_of, prefixes, quota, sweep};
+use super::{GroupPolicies, Limits, PolicyState, Totals, pattern_of, prefixes, quota, sweep};
 use crate::contract::Storage;
 use crate::overlay::Overlay;
 use crate::types::entry;
 use crate::types::error::StorageError;
-use crate::types::record::StreamRecord;
+use crate::types::moment::Moment;
+use crate::types::record::{State, StreamRecord};
 
 #[derive(prost::Message)]
 struct Scan {
@@ -112,7 +113,7 @@ pub(super) fn install(overlay: &mut Overlay<'_>, set: GroupPolicies) -> Result<b
 }
 
 /// Advances the first unfinished scan by up to `limit` streams.
-pub(super) fn scan(overlay: &mut Overlay<'_>, limit: usize, now: u64) -> Result<(), StorageError> {
+pub(super) fn scan(overlay: &mut Overlay<'_>, limit: usize, at: Moment) -> Result<(), StorageError> {
     let (from, until) = Key::scans();
     let Some(mut scan) = entry::decode_all::<Scan>(&overlay.entries(&from, &until, limit.min(1))?)?.pop() else {
         return Ok(());
@@ -124,8 +125,8 @@ pub(super) fn scan(overlay: &mut Overlay<'_>, limit: usize, now: u64) -> Result<
     for (name, mut record) in streams {
         scan.after = Some(name.to_string());
         if prefixes(name.as_str()).any(|covering| covering == scope) && overlay.ownership().owns(name.as_str()) {
-            refresh(overlay, &name, &mut record, now)?;
-            sweep::schedule(overlay, &name, &mut record, now);
+            refresh(overlay, &name, &mut record, at)?;
+            sweep::schedule(overlay, &name, &mut record, at.steady.as_millis());
             overlay.put_stream(&name, record);
         }
     }
@@ -146,7 +147,7 @@ pub(super) fn refresh(
     overlay: &mut Overlay<'_>,
     name: &StreamName,
     record: &mut StreamRecord,
-    now: u64,
+    at: Moment,
 ) -> Result<(), StorageError> {
     let revision = overlay.entry(&Key::Revision.encode())?.unwrap_or(0);
     if revision == record.retention.revision {
@@ -170,10 +171,18 @@ pub(super) fn refresh(
         }
     }
     let retaining = covering.iter().find(|(_, state)| state.policy.retention.is_some());
-    record.retention.policy_limits = retaining.and_then(|(_, state)| state.policy.retention);
+    let limits = retaining.and_then(|(_, state)| state.policy.retention);
+    let retained_all = record.retention.retains_all();
+    if overlay.rules().has(Feature::BindingPolicies) {
+        record.retention.is_bound |= limits != record.retention.policy_limits || limits == Some(Limits::default());
+    }
+    record.retention.policy_limits = limits;
+    if record.state == State::Live && record.retention.retains_all() != retained_all {
+        overlay.index_deadline(name, record, at);
+    }
     record.retention.deletes_when_empty = retaining.is_some_and(|(_, state)| state.delete_when_empty);
     // Earlier versions recorded only the wall clock, which may have been wrong.
-    record.retention.written_at.get_or_insert(now);
+    record.retention.written_at.get_or_insert(at.steady.as_millis());
     quota::enroll(overlay, name, record, covering)?;
     record.retention.revision = revision;
     Ok(())

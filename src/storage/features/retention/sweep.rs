@@ -13,6 +13,7 @@ use crate::overlay::Overlay;
 use crate::types::entry;
 use crate::types::error::StorageError;
 use crate::types::limits::{LAZY_SWEEP_MS, URGENT_EXCESS_BYTES};
+use crate::types::moment::Moment;
 use crate::types::record::{State, StreamRecord};
 
 /// Up to `limit` streams that were due before `now` on the steady clock, the most overdue first.
@@ -26,7 +27,8 @@ pub fn due(storage: &dyn Storage, now: Timestamp, limit: usize) -> Result<Vec<St
         .collect()
 }
 
-pub(super) fn sweep(overlay: &mut Overlay<'_>, sweep: &Sweep, now: u64, delete: Delete) -> Result<(), StorageError> {
+pub(super) fn sweep(overlay: &mut Overlay<'_>, sweep: &Sweep, at: Moment, delete: Delete) -> Result<(), StorageError> {
+    let now = at.steady.as_millis();
     let Ok(name) = StreamName::new(&sweep.stream) else {
         return Ok(());
     };
@@ -37,7 +39,7 @@ pub(super) fn sweep(overlay: &mut Overlay<'_>, sweep: &Sweep, now: u64, delete: 
     if !overlay.ownership().owns(name.as_str()) {
         return Ok(());
     }
-    policy::refresh(overlay, &name, &mut record, now)?;
+    policy::refresh(overlay, &name, &mut record, at)?;
     if record.import.is_some() {
         // Limits wait for the import, as they would count its hidden parts.
         pins::free_unpinned(overlay, &name, &mut record)?;

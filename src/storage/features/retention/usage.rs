@@ -103,6 +103,5 @@ fn drops(record: &StreamRecord, limits: Limits, now: u64) -> Option<Totals> {
     let target = limits
         .size_target(record.tail)
         .max(retention.age_target(limits, record.tail, now));
-    let applies = record.state == State::Live && retention.own_limits.is_none();
-    (applies && target > retention.earliest).then(|| Totals::of_stream(target - retention.earliest))
+    (record.state == State::Live && target > retention.earliest).then(|| Totals::of_stream(target - retention.earliest))
 }

@@ -18,11 +18,13 @@ pub(crate) fn done() -> Response {
 }
 
 fn position_of(record: &StreamRecord) -> StreamPosition {
+    let base = record.base.max(record.earliest()).position();
     StreamPosition {
         incarnation: record.id,
         tail: record.visible_tail().position(),
         gone: false,
-        base: record.base.max(record.earliest()).position(),
+        base,
+        history: record.history.since(base).encode(),
     }
 }
 
@@ -43,7 +45,7 @@ pub(crate) fn watch(
         Some(record) => position_of(record),
         None => StreamPosition {
             gone: true,
-            ..watcher.seen
+            ..watcher.seen.clone()
         },
     };
     if watcher.seen.differs(&current) {
@@ -110,7 +112,9 @@ pub(crate) fn settle(overlay: &mut Overlay<'_>, notification: &Notification) -> 
     let stream = &notification.stream;
     let stored: Option<StreamPosition> = value(overlay, EntryKey::Notification { stream })?;
     let is_outdated = fences_watches(overlay)
-        && stored.is_none_or(|stored| stored.incarnation != notification.seen.incarnation)
+        && stored
+            .as_ref()
+            .is_none_or(|stored| stored.incarnation != notification.seen.incarnation)
         && !weir_mutant::is(Mutant::SettleAnyIncarnation);
     for watcher in &notification.watchers {
         // A watch for a stream's creation is the same for every incarnation, so only the latest one settles it. Settling a

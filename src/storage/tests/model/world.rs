@@ -114,6 +114,7 @@ impl Stream {
 
     fn metadata(&self, now: Moment) -> StreamMetadata {
         StreamMetadata {
+            history: weir_protocol::History::default(),
             incarnation: self.incarnation(),
             content_type: self.content_type.clone(),
             lifetime: self.lifetime,

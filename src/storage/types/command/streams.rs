@@ -56,6 +56,8 @@ pub struct Append {
     pub precondition: Option<Precondition>,
     /// Whether its beginning becomes the stream's snapshot.
     pub is_snapshot: bool,
+    /// Changes whenever the store may have lost writes, as by a restore. The messages then begin a new history.
+    pub epoch: u32,
 }
 
 impl Append {
@@ -68,6 +70,7 @@ impl Append {
             request,
             precondition: None,
             is_snapshot: false,
+            epoch: 0,
         }
     }
 }

@@ -60,6 +60,7 @@ pub(super) async fn of(
             runs: Vec::new(),
             content_type: first.content_type.clone(),
             next_offset: page.end,
+            history: first.history.clone(),
             at_tail: page.at_tail,
             ..*first
         });
@@ -110,7 +111,8 @@ pub(super) async fn of(
     Ok(ReadResult {
         runs: Vec::new(),
         content_type: stream.content_type,
-        next_offset: offset(end),
+        next_offset: stream.history.label(offset(end)),
+        history: stream.history,
         at_tail: tail_end.map_or(end == tail, |tail_end| {
             tail_end.at_tail && end == tail_end.end.position()
         }),

@@ -179,7 +179,7 @@ async fn read_again(app: &App, request: &ReadRequest, waiter: &Waiter<'_>, parts
     }
     let (result, tail_end) = match result.map(Held::release) {
         Ok(result) if result.incarnation == waiter.incarnation => (result, None),
-        Ok(_) | Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid) => {
+        Ok(_) | Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid | ReadError::OtherHistory) => {
             request.first_read(app, permit.bytes()).await?
         }
         Err(error) => return Err(error.into()),

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use weir_protocol::{ContentType, Incarnation, Lifetime, Retention, StreamName, Timestamp};
+use weir_protocol::{ContentType, History, Incarnation, Lifetime, Retention, StreamName, Timestamp};
 
 use crate::types::moment::Moment;
 use crate::types::ranges;
@@ -26,6 +26,12 @@ impl Stream {
     #[must_use]
     pub fn incarnation(&self) -> Incarnation {
         self.record.incarnation()
+    }
+
+    /// The tags of its offsets.
+    #[must_use]
+    pub fn history(&self) -> &History {
+        &self.record.history
     }
 
     /// Whether clients see it at this moment.
