@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::bulk::Bulk;
 use super::connect::{Connect, Tcp};
+use super::offsets::Tags;
 use crate::history::Failure;
 
 /// Upper limit for a response body. No response comes near it.
@@ -37,6 +38,11 @@ pub(crate) struct Http {
     timeout: Duration,
     sender: Option<SendRequest<Full<Bytes>>>,
     bulk: Option<Arc<Bulk>>,
+    pub(crate) tags: Tags,
+}
+
+fn stream_of<B>(request: &Request<B>) -> &str {
+    request.uri().path().trim_start_matches(STREAMS)
 }
 
 impl Http {
@@ -53,6 +59,7 @@ impl Http {
             timeout,
             sender: None,
             bulk: None,
+            tags: Tags::default(),
         }
     }
 
@@ -116,7 +123,12 @@ impl Http {
     /// As [`Http::send`], or the refusal of a whole bulk request.
     pub(crate) async fn write(&mut self, request: Request<Bytes>) -> Result<Whole, Failure> {
         match self.bulk.as_ref().and_then(|bulk| bulk.offer(self.node, &request)) {
-            Some(outcome) => outcome.await.map_err(|_| Failure::transport("dropped"))?,
+            Some(outcome) => {
+                let whole = outcome.await.map_err(|_| Failure::transport("dropped"))??;
+                self.tags
+                    .note(request.method(), stream_of(&request), &whole.head.headers);
+                Ok(whole)
+            }
             None => self.send(request.map(Full::new)).await,
         }
     }
@@ -137,6 +149,8 @@ impl Http {
         mut request: Request<Full<Bytes>>,
         deadline: Instant,
     ) -> Result<Response<Incoming>, Failure> {
+        let method = request.method().clone();
+        let stream = stream_of(&request).to_owned();
         let below = request
             .uri()
             .to_string()
@@ -149,6 +163,7 @@ impl Http {
         match timeout_at(deadline, sender.send_request(request)).await {
             Ok(Ok(response)) => {
                 self.sender = Some(sender);
+                self.tags.note(&method, &stream, response.headers());
                 Ok(response)
             }
             Ok(Err(_)) => Err(Failure::transport("reset")),

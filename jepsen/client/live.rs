@@ -13,8 +13,9 @@ use weir_protocol::sse::{Event, Parser};
 use weir_protocol::{Offset, headers};
 
 use super::http::Http;
+use super::offsets;
 use super::payload::{Format, decode};
-use super::perform::{earliest, is_true, offset_of, position, refusal, request, text};
+use super::perform::{earliest, is_true, position, refusal, request, text};
 use crate::history::{Answer, Ended, Failure, From, LiveMode};
 
 /// When the client cuts an SSE response.
@@ -37,11 +38,23 @@ pub(crate) async fn perform(
     mode: LiveMode,
     cut: Cut,
 ) -> Result<Answer, Failure> {
+    let named = Vec::from_iter(offsets::position_of(from).map(|position| (stream.to_owned(), position)));
+    for _ in 0..offsets::ATTEMPTS {
+        let sent = offsets::texts(http, &named);
+        let result = attempt(http, stream, from, mode, cut).await;
+        if let Some(result) = offsets::settle(http, &named, &sent, result).await {
+            return result;
+        }
+    }
+    Err(offsets::outrun())
+}
+
+async fn attempt(http: &mut Http, stream: &str, from: From, mode: LiveMode, cut: Cut) -> Result<Answer, Failure> {
     let mode_name = match mode {
         LiveMode::LongPoll => "long-poll",
         LiveMode::Sse => "sse",
     };
-    let query = format!("?offset={}&live={mode_name}", offset_of(from));
+    let query = format!("?offset={}&live={mode_name}", http.tags.start(stream, from));
     let request = request(Method::GET, stream, &query).body(Full::new(Bytes::new()));
     let request = request.map_err(|_| Failure::transport("not-a-request"))?;
     match mode {

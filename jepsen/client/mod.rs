@@ -6,6 +6,7 @@
 //! | `http` | One connection, one request at a time |
 //! | `bulk` | Gathers the writes of several clients into bulk requests |
 //! | `payload` | Encodes messages as bytes, and decodes them |
+//! | `offsets` | Gives positions their tags |
 //! | `perform` | Sends an operation as a request, and records the response |
 //! | `live` | Long-poll and SSE |
 //! | `subscription` | Requests to the control paths of subscriptions |
@@ -17,6 +18,7 @@ mod connect;
 pub(crate) mod final_reads;
 pub(crate) mod http;
 pub(crate) mod live;
+pub(crate) mod offsets;
 pub(crate) mod payload;
 pub(crate) mod perform;
 mod policy;

@@ -8,7 +8,7 @@ use weir_protocol::{Offset, headers};
 
 use super::http::{Http, Whole};
 use super::payload::{Format, LINE_BYTES, decode, encode};
-use super::{policy, subscription};
+use super::{offsets, policy, subscription};
 use crate::history::{Answer, Consistency, Failure, From, MessageId, Op, Producer, Retain};
 
 /// Limits the pages of one read, so that no reader runs forever.
@@ -19,6 +19,18 @@ const MAX_PAGES: u32 = 10_000;
 /// # Errors
 /// A refusal, or an unknown outcome. [`Failure::is_definite`] tells them apart.
 pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure> {
+    let named = offsets::named_by(op);
+    for _ in 0..offsets::ATTEMPTS {
+        let sent = offsets::texts(http, &named);
+        let result = attempt(http, op).await;
+        if let Some(result) = offsets::settle(http, &named, &sent, result).await {
+            return result;
+        }
+    }
+    Err(offsets::outrun())
+}
+
+async fn attempt(http: &mut Http, op: &Op) -> Result<Answer, Failure> {
     let format = Format::of(op.stream());
     match op {
         Op::Create {
@@ -39,12 +51,14 @@ pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
             close,
             ..
         } => {
-            let mut request = post(op.stream()).header("content-type", format.content_type());
-            request = produced_by(closing(request, *close), producer.as_ref());
+            let request = || {
+                let request = post(op.stream()).header("content-type", format.content_type());
+                produced_by(closing(request, *close), producer.as_ref())
+            };
             if op.is_snapshot() {
-                request = request.header(headers::WEIR_SNAPSHOT, "true");
+                return write_snapshot(http, op.stream(), request, messages).await;
             }
-            write(http, request, format, messages).await
+            write(http, request(), format, messages).await
         }
         Op::AppendAt {
             messages,
@@ -52,9 +66,10 @@ pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
             expected,
             ..
         } => {
-            let request = post(op.stream())
-                .header("content-type", format.content_type())
-                .header(headers::STREAM_EXPECTED_OFFSET, offset(*expected));
+            let request = post(op.stream()).header("content-type", format.content_type()).header(
+                headers::STREAM_EXPECTED_OFFSET,
+                http.tags.offset(op.stream(), *expected),
+            );
             write(http, produced_by(request, producer.as_ref()), format, messages).await
         }
         Op::Close { producer, .. } => {
@@ -80,7 +95,7 @@ pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
                 format!("/v1/stream/{}{source}", http.root()),
             );
             if let Some(at) = at {
-                request = request.header(headers::STREAM_FORK_OFFSET, offset(*at));
+                request = request.header(headers::STREAM_FORK_OFFSET, http.tags.offset(source, *at));
             }
             if let Some(sub) = sub {
                 // The sub-offset counts messages in a JSON stream, and bytes in any other.
@@ -122,7 +137,7 @@ pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
             write(http, retaining(request, *retain), format, messages).await
         }
         Op::Trim { before, .. } => {
-            let before = offset_of(before.map_or(From::Now, From::At));
+            let before = http.tags.start(op.stream(), before.map_or(From::Now, From::At));
             write(
                 http,
                 post(op.stream()).header(headers::WEIR_TRIM_BEFORE, before),
@@ -208,18 +223,24 @@ fn produced_by(request: Builder, producer: Option<&Producer>) -> Builder {
     }
 }
 
-/// The text form of an offset.
-pub(crate) fn offset(position: u64) -> String {
-    Offset::new(position).unwrap_or(Offset::MAX).to_string()
-}
-
-/// The value of `offset=` for the start of a read.
-pub(crate) fn offset_of(from: From) -> String {
-    match from {
-        From::Start => "-1".to_owned(),
-        From::Now => "now".to_owned(),
-        From::At(position) => offset(position),
+/// Appends a snapshot wherever the tail is. A refusal names the tail, which a snapshot must expect.
+async fn write_snapshot(
+    http: &mut Http,
+    stream: &str,
+    request: impl Fn() -> Builder,
+    messages: &[MessageId],
+) -> Result<Answer, Failure> {
+    let mut tail = 0;
+    for _ in 0..offsets::ATTEMPTS {
+        let request = request()
+            .header(headers::WEIR_SNAPSHOT, "true")
+            .header(headers::STREAM_EXPECTED_OFFSET, http.tags.offset(stream, tail));
+        match write(http, request, Format::of(stream), messages).await {
+            Err(failure) if failure.code == "offset-mismatch" => tail = failure.next.unwrap_or(0),
+            result => return result,
+        }
     }
+    Err(offsets::outrun())
 }
 
 async fn write(http: &mut Http, request: Builder, format: Format, messages: &[MessageId]) -> Result<Answer, Failure> {
@@ -362,7 +383,7 @@ async fn read_page(
         Consistency::Strong => "",
         Consistency::Eventual => "&consistency=eventual",
     };
-    let query = format!("?offset={}{eventual}", offset_of(from));
+    let query = format!("?offset={}{eventual}", http.tags.start(stream, from));
     let mut builder = request(Method::GET, stream, &query);
     if let Some(tag) = if_none_match {
         builder = builder.header("if-none-match", tag);

@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 use weir_protocol::Offset;
 
 use super::http::Http;
-use super::perform::{answer, offset, offset_of, request, written};
+use super::perform::{answer, request, written};
 use crate::history::{Ack, Answer, Failure, Link, Op, Told};
 
 /// The wake stream of a pull subscription.
-fn wake_stream(subscription: &str) -> String {
+pub(super) fn wake_stream(subscription: &str) -> String {
     format!("wakes/{subscription}")
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
             callback,
             token,
         } => {
-            let ack = |ack: &Ack| json!({"stream": ack.stream, "offset": offset(ack.position)});
+            let ack = |ack: &Ack| json!({"stream": ack.stream, "offset": http.tags.offset(&ack.stream, ack.position)});
             let acks: Vec<Value> = acks.iter().map(ack).collect();
             let body = json!({"wake_id": wake, "generation": generation, "acks": acks, "done": done});
             let path = if *callback { "/callback" } else { "/ack" };
@@ -73,7 +73,7 @@ pub(super) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
             send(http, Method::POST, subscription, "/release", token, &body).await
         }
         Op::Events { subscription, from } => {
-            let query = format!("?offset={}", offset_of(*from));
+            let query = format!("?offset={}", http.tags.start(&wake_stream(subscription), *from));
             let whole = answer(
                 http,
                 request(Method::GET, &wake_stream(subscription), &query),

@@ -230,6 +230,8 @@ impl Node {
                 &advertised.to_string(),
             ])
             .args(&launch.flags)
+            // The nodes and their clients are in different network namespaces.
+            .env("WEIR_AUTH", "off")
             .envs(launch.variables)
             .envs(launch.bucket_variables)
             .env("RUST_BACKTRACE", "1")

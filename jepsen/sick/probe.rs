@@ -22,8 +22,8 @@ use super::Sickness;
 use crate::client::Connect;
 use crate::client::http::Http;
 use crate::client::live::Control;
-use crate::client::perform::{offset_of, position, request};
-use crate::history::{Case, From, Leader, Observation, Recorder, Sample, Service};
+use crate::client::perform::{position, request};
+use crate::history::{Case, Leader, Observation, Recorder, Sample, Service};
 
 /// The time between two appends, and between two reads, of one stream on one node.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
@@ -173,14 +173,13 @@ impl Client {
         let mut requests = JoinSet::new();
         for service in [Service::Append, Service::Read].into_iter().cycle() {
             let client = Arc::clone(&self);
-            requests.spawn(async move { drop(client.request(service, 0).await) });
+            requests.spawn(async move { drop(client.request(service, Offset::ZERO).await) });
             sleep(REQUEST_INTERVAL / 2).await;
         }
     }
 
-    /// Sends and records one request. Reads begin at `from`. Returns the body of a successful response.
-    async fn request(&self, service: Service, from: u64) -> Option<Incoming> {
-        let offset = offset_of(From::At(from));
+    /// Sends and records one request. Reads begin at `offset`. Returns the body of a successful response.
+    async fn request(&self, service: Service, offset: Offset) -> Option<Incoming> {
         let (method, query, body) = match service {
             Service::Append => (Method::POST, String::new(), "x"),
             Service::Read => (Method::GET, format!("?offset={offset}"), ""),
@@ -204,7 +203,7 @@ impl Client {
 
     /// Never gives up a response or its node, so it is the node that must deliver, or end the response.
     async fn keep_following(self: Arc<Self>) {
-        let mut next = 0;
+        let mut next = Offset::ZERO;
         loop {
             if let Some(body) = self.request(Service::Live, next).await {
                 next = self.follow(body, next).await;
@@ -214,17 +213,23 @@ impl Client {
     }
 
     /// Records the events of one response. Returns the offset at which it has ended.
-    async fn follow(&self, mut body: Incoming, mut next: u64) -> u64 {
+    async fn follow(&self, mut body: Incoming, mut next: Offset) -> Offset {
         let stream = self.stream;
         let mut parser = Parser::default();
         while let Some(Ok(frame)) = body.frame().await {
             let bytes = frame.into_data().unwrap_or_default();
             parser.read(&bytes, |event| match event.kind {
-                b"heartbeat" => self.record(Sample::Heartbeat { stream, next }),
+                b"heartbeat" => self.record(Sample::Heartbeat {
+                    stream,
+                    next: next.position(),
+                }),
                 b"control" => {
                     if let Some(offset) = next_offset(event.data).filter(|offset| *offset > next) {
                         next = offset;
-                        self.record(Sample::Delivery { stream, next });
+                        self.record(Sample::Delivery {
+                            stream,
+                            next: next.position(),
+                        });
                     }
                 }
                 _ => {}
@@ -238,10 +243,9 @@ impl Client {
     }
 }
 
-fn next_offset(control: &[u8]) -> Option<u64> {
+fn next_offset(control: &[u8]) -> Option<Offset> {
     let control: Control = serde_json::from_slice(control).ok()?;
-    let offset = Offset::parse(&control.stream_next_offset).ok()?;
-    Some(offset.position())
+    Offset::parse(&control.stream_next_offset).ok()
 }
 
 /// Sends a request on a connection of its own, and waits for the head of a successful response.

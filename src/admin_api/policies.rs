@@ -103,6 +103,9 @@ pub struct Usage {
     pub largest: Vec<StreamUsage>,
     #[serde(default)]
     pub busiest: Vec<StreamUsage>,
+    /// The deleted and expired streams that keep the most for their forks.
+    #[serde(default)]
+    pub kept_for_forks: Vec<StreamUsage>,
     /// The quota of exactly this path, its own or as a child, with its running totals.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quota>,

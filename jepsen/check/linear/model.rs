@@ -14,6 +14,8 @@ pub(crate) type State = Option<Rc<Life>>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Life {
     messages: Vec<MessageId>,
+    /// How many of them its create has brought.
+    created_with: usize,
     /// The tail, if a response gave it since the last change.
     tail: Option<u64>,
     /// The last known tail, a lower bound for the current one.
@@ -113,12 +115,13 @@ impl<'h> Call<'h> {
             (None, None | Some(true)) => {
                 let life = Life {
                     messages: messages.to_vec(),
+                    created_with: messages.len(),
                     closed: close,
                     ..Life::default()
                 };
                 Some(Some(Rc::new(life.at(self.answer.and_then(|answer| answer.next))?)))
             }
-            (Some(life), Some(false)) if life.closed == close => {
+            (Some(life), Some(false)) if life.confirms(messages, close) => {
                 let life = Life::clone(life);
                 Some(Some(Rc::new(life.at(self.answer.and_then(|answer| answer.next))?)))
             }
@@ -181,7 +184,7 @@ impl<'h> Call<'h> {
         }
         match (refusal.code.as_str(), state) {
             ("stream-exists", Some(life)) => {
-                matches!(self.op, Op::Create { close, .. } if *close != life.closed)
+                matches!(self.op, Op::Create { messages, close, .. } if !life.confirms(messages, *close))
             }
             ("stream-closed", Some(life)) => {
                 life.closed
@@ -236,6 +239,11 @@ enum Taken {
 }
 
 impl Life {
+    /// Whether a create for the existing stream succeeds.
+    fn confirms(&self, messages: &[MessageId], close: bool) -> bool {
+        self.closed == close && (messages.is_empty() || self.messages[..self.created_with] == *messages)
+    }
+
     fn takes(&self, producer: &Producer) -> Taken {
         match self.producers.get(&producer.id) {
             None if producer.seq == 0 => Taken::New,

@@ -29,9 +29,15 @@ impl<'h> Policies<'h> {
 
     /// The limits that may have been in force up to `time_ns`, each with the last time at which it may have been.
     pub(super) fn limits(&self, stream: &Stream<'_>, time_ns: u64) -> Vec<(Retain, u64)> {
-        if let Some(own) = stream.own_limits() {
-            return vec![(own, time_ns)];
-        }
+        let own = stream.own_limits().unwrap_or_default();
+        let lower = |own: Option<u64>, policy: Option<u64>| own.into_iter().chain(policy).min();
+        let under = |policy: Retain| match policy.is_unlimited() {
+            true => policy,
+            false => Retain {
+                bytes: lower(own.bytes, policy.bytes),
+                seconds: lower(own.seconds, policy.seconds),
+            },
+        };
         let covering = || self.0.iter().filter(|tenure| covers(tenure.prefix, stream.name));
         // A longer prefix overrides a shorter one for as long as it is certainly in force.
         let last_ns = |prefix: &str, end_ns: u64| {
@@ -39,11 +45,11 @@ impl<'h> Policies<'h> {
             let overriding = longer.filter(|other| other.certain_ns.contains(&end_ns));
             overriding.map(|other| other.certain_ns.start).fold(end_ns, u64::min)
         };
-        let mut limits = vec![(Retain::default(), last_ns("", time_ns))];
+        let mut limits = vec![(own, last_ns("", time_ns))];
         for tenure in covering() {
             let last_ns = last_ns(tenure.prefix, tenure.possible_ns.end.min(time_ns));
             if last_ns >= tenure.possible_ns.start {
-                limits.push((tenure.retain, last_ns));
+                limits.push((under(tenure.retain), last_ns));
             }
         }
         limits

@@ -238,10 +238,10 @@ pub(super) const PLANTED: &[Planted] = &[
         set(b, 10, "retention/a", ONE_LINE);
         shows(b, 500, 0, 3, NONE);
     }),
-    ("a policy beats own limits", R, "dropped-early", |b| {
+    ("own limits cancel a policy", R, "wrong-limits", |b| {
         begin(b, TWO_SECONDS);
         set(b, 10, "retention/a", ONE_LINE);
-        shows(b, 500, 2, 3, TWO_SECONDS);
+        shows(b, 500, 0, 3, TWO_SECONDS);
     }),
     ("a policy beats an exception", R, "dropped-early", |b| {
         begin(b, NONE);

@@ -12,6 +12,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::client::http::Whole;
+use crate::client::offsets::Tags;
+use crate::client::perform::position;
 use crate::cluster::node::Node;
 use crate::cluster::{Cluster, Error, plain};
 use crate::history::{Observation, Reading};
@@ -80,10 +82,7 @@ impl Timeline {
 pub(super) struct Ledger {
     rng: fastrand::Rng,
     streams: BTreeMap<String, Timeline>,
-}
-
-fn offset(position: u64) -> String {
-    format!("0000000000000000_{position:016}")
+    tags: Tags,
 }
 
 fn header(response: &Whole, name: &str) -> Option<String> {
@@ -102,6 +101,7 @@ impl Ledger {
     pub(super) fn new(prefix: &str, seed: u64) -> Self {
         Self {
             rng: fastrand::Rng::with_seed(seed),
+            tags: Tags::default(),
             streams: (0..NAMES)
                 .map(|number| (format!("{prefix}-{number}"), Timeline::default()))
                 .collect(),
@@ -135,7 +135,7 @@ impl Ledger {
                 let count = self.rng.usize(..=state.messages.len());
                 state.earliest = state.position(count);
                 state.messages.drain(..count);
-                headers.push(("weir-trim-before", offset(state.earliest)));
+                headers.push(("weir-trim-before", self.tags.offset(name, state.earliest)));
             }
             _ if state.is_closed => return None,
             4 => {
@@ -148,7 +148,7 @@ impl Ledger {
                     .choice(MAX_MESSAGE_BYTES)
                     .map_or(1, |max| self.rng.usize(1..=max));
                 body = (0..bytes).map(|_| self.rng.u8(b'a'..=b'z')).collect();
-                headers.push(("stream-expected-offset", offset(state.tail())));
+                headers.push(("stream-expected-offset", self.tags.offset(name, state.tail())));
                 state.messages.push(body.clone());
             }
         }
@@ -170,7 +170,7 @@ impl Ledger {
         {
             let count = self.rng.usize(..=source.messages.len());
             headers.push(("stream-forked-from", format!("/v1/stream/{name}")));
-            headers.push(("stream-fork-offset", offset(source.position(count))));
+            headers.push(("stream-fork-offset", self.tags.offset(name, source.position(count))));
             state.earliest = source.earliest;
             state.messages = source.messages[..count].to_vec();
         }
@@ -199,6 +199,7 @@ impl Ledger {
             sleep(PAUSE).await;
         };
         let status = response.head.status;
+        self.tags.note(&write.method, name, &response.head.headers);
         let is_create = write.method == Method::PUT;
         if is_create && status == StatusCode::CONFLICT {
             // Forks hold the name. If an earlier request is still on its way, nobody knows the stream's future.
@@ -209,7 +210,7 @@ impl Ledger {
         }
         // The precondition of a repeated write fails if an earlier request has taken effect.
         let has_taken_effect = match status.as_u16() {
-            409 => header(&response, "stream-next-offset") == write.state.as_ref().map(|state| offset(state.tail())),
+            409 => position(&response.head.headers) == Ok(write.state.as_ref().map(State::tail)),
             status => matches!(status, 404 | 410 | 412),
         };
         let is_duplicate = is_repeated && !is_create && has_taken_effect;

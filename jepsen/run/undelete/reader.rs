@@ -12,11 +12,11 @@ use tokio::time::timeout;
 use weir_protocol::sse::Parser;
 use weir_protocol::{Offset, headers};
 
-use super::connection::{Connection, REQUEST_TIMEOUT, incarnation, next_offset};
+use super::connection::{Connection, REQUEST_TIMEOUT, incarnation};
 use super::stream::Stream;
 use crate::client::live::Control;
-use crate::client::perform::{earliest, is_true, offset_of};
-use crate::history::{From, Page, ReadMode, UndeleteStep};
+use crate::client::perform::{earliest, is_true, text};
+use crate::history::{Page, ReadMode, UndeleteStep};
 
 /// How far a cycle is, for its readers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +35,7 @@ pub(super) struct Reader {
     /// The phase in which the current request began.
     request_phase: Phase,
     /// The incarnation that it reads, and its offset there.
-    cursor: Option<(String, u64)>,
+    cursor: Option<(String, Offset)>,
     is_done: bool,
 }
 
@@ -66,12 +66,11 @@ impl Reader {
         self.request_phase = *self.phase.borrow();
         let cursor = self.cursor.clone();
         let mut conditions = Vec::new();
-        let mut from = From::Start;
+        let mut query = "?offset=-1".to_owned();
         if let Some((incarnation, offset)) = &cursor {
             conditions.push((headers::STREAM_INCARNATION, incarnation.as_str()));
-            from = From::At(*offset);
+            query = format!("?offset={offset}");
         }
-        let query = format!("?offset={}", offset_of(from));
         let (method, query) = match self.mode {
             ReadMode::Head => (Method::HEAD, String::new()),
             ReadMode::CatchUp | ReadMode::Final => (Method::GET, query),
@@ -87,7 +86,8 @@ impl Reader {
         let head = &response.head;
         self.require_success(head)?;
         let is_up_to_date = self.mode == ReadMode::Head || is_true(&head.headers, headers::STREAM_UP_TO_DATE);
-        self.record(head, &response.body, next_offset(&head.headers), is_up_to_date);
+        let next = text(&head.headers, headers::STREAM_NEXT_OFFSET).unwrap_or_default();
+        self.record(head, &response.body, next, is_up_to_date);
         Some(())
     }
 
@@ -112,7 +112,7 @@ impl Reader {
                 if event.kind == b"data" {
                     data.extend_from_slice(event.data);
                 } else if let Ok(control) = serde_json::from_slice::<Control>(event.data) {
-                    let next = Offset::parse(&control.stream_next_offset).map_or(0, Offset::position);
+                    let next = &control.stream_next_offset;
                     self.record(head, &std::mem::take(&mut data), next, control.up_to_date);
                 }
             });
@@ -120,16 +120,18 @@ impl Reader {
         Some(())
     }
 
-    fn record(&mut self, head: &Parts, body: &[u8], next: u64, is_up_to_date: bool) {
+    fn record(&mut self, head: &Parts, body: &[u8], next: &str, is_up_to_date: bool) {
+        // The checker rejects the start for a stream with messages.
+        let next = Offset::parse(next).unwrap_or_default();
         let start = match &self.cursor {
-            _ if self.mode == ReadMode::Head => next,
-            Some((_, offset)) => *offset,
+            _ if self.mode == ReadMode::Head => next.position(),
+            Some((_, offset)) => offset.position(),
             None => earliest(&head.headers).unwrap_or(0),
         };
         let page = Page {
             mode: self.mode,
             incarnation: incarnation(&head.headers),
-            offsets: start..next,
+            offsets: start..next.position(),
             messages: self.stream.shape.decode(&self.stream.name, body),
             is_up_to_date,
             is_after_restore: self.request_phase >= Phase::Restored,

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use weir_protocol::headers;
+use weir_protocol::{Offset, headers};
 
 use super::Context;
 use super::connection::{Connection, Headers, incarnation, next_offset};
 use super::shape::Shape;
 use crate::client::http::Whole;
-use crate::client::perform::offset;
+use crate::client::perform::text;
 use crate::cluster::Error;
 use crate::history::{Observation, UndeleteStep};
 
@@ -72,13 +72,21 @@ impl Stream {
             .observe(node, Observation::Undelete { stream, step });
     }
 
-    /// Repeats a write until it succeeds, or gets one of the statuses which say that an earlier attempt has. Returns the node.
-    async fn insist(&self, method: Method, headers: &Headers<'_>, body: Bytes, repeated: &[u16]) -> Result<u32, Error> {
+    /// Repeats a write until it succeeds, or gets one of the statuses which say that an earlier attempt has. Returns the node,
+    /// and the stream's tail.
+    async fn insist(
+        &self,
+        method: Method,
+        headers: &Headers<'_>,
+        body: Bytes,
+        repeated: &[u16],
+    ) -> Result<(u32, String), Error> {
         let mut connection = self.connect();
         loop {
             if let Some(Whole { head, body }) = connection.send(method.clone(), "", headers, body.clone()).await {
                 if head.status.is_success() || repeated.contains(&head.status.as_u16()) {
-                    return Ok(connection.node());
+                    let tail = text(&head.headers, headers::STREAM_NEXT_OFFSET).unwrap_or_default();
+                    return Ok((connection.node(), tail.to_owned()));
                 }
                 let text = String::from_utf8_lossy(&body);
                 return Err(Error::state(format!("{method} {}: {} {text}", self.name, head.status)));
@@ -91,21 +99,25 @@ impl Stream {
     pub(super) async fn fill(&self, trimmed: u64) -> Result<(), Error> {
         let message_bytes = self.shape.message_bytes;
         let same_stream = (headers::STREAM_INCARNATION, self.first_incarnation.as_str());
+        let mut tail = Offset::ZERO.to_string();
         for first in (0..self.shape.messages).step_by(MESSAGES_PER_APPEND as usize) {
             let count = MESSAGES_PER_APPEND.min(self.shape.messages - first);
-            let tail = offset(first * message_bytes);
             let lengths = vec![message_bytes.to_string(); count as usize].join(",");
             let mut headers = vec![same_stream, (headers::STREAM_EXPECTED_OFFSET, &tail)];
             if !self.shape.is_json {
                 headers.push((headers::WEIR_MESSAGE_LENGTHS, &lengths));
             }
             let body = self.shape.encode(&self.name, first..first + count);
-            self.insist(Method::POST, &headers, body, &[409, 412]).await?;
+            (_, tail) = self.insist(Method::POST, &headers, body, &[409, 412]).await?;
         }
         let readable = trimmed * message_bytes..self.shape.messages * message_bytes;
-        let earliest = offset(readable.start);
+        let tag = Offset::parse(&tail).ok().and_then(Offset::tag);
+        let earliest = Offset::new(readable.start)
+            .unwrap_or(Offset::MAX)
+            .with_tag(tag)
+            .to_string();
         let trim = [same_stream, (headers::WEIR_TRIM_BEFORE, &earliest)];
-        let node = self.insist(Method::POST, &trim, Bytes::new(), &[]).await?;
+        let (node, _) = self.insist(Method::POST, &trim, Bytes::new(), &[]).await?;
         let filled = UndeleteStep::Filled {
             incarnation: self.first_incarnation.clone(),
             message_bytes,
@@ -118,7 +130,7 @@ impl Stream {
     /// The delete that is to be undone.
     pub(super) async fn delete(&self) -> Result<(), Error> {
         let same_stream = [(headers::STREAM_INCARNATION, self.first_incarnation.as_str())];
-        let node = self.insist(Method::DELETE, &same_stream, Bytes::new(), &[404]).await?;
+        let (node, _) = self.insist(Method::DELETE, &same_stream, Bytes::new(), &[404]).await?;
         self.record(node, UndeleteStep::Deleted);
         if self.recreate == Recreate::AtOnce {
             self.create_again().await?;

@@ -56,28 +56,31 @@ impl Clients {
 
     async fn act(&self, node: usize, streams: &mut Vec<usize>, rng: &mut Rng) {
         if streams.len() < 2 || rng.chance(4) {
-            let created = self.write(node, None, Kind::Create).await;
+            let created = self.write(node, None, Kind::Create, None).await;
             streams.extend(created.map(|(id, _)| id));
             return;
         }
         let stream = *rng.pick(streams);
         if rng.chance(6) {
             streams.retain(|other| *other != stream);
-            self.write(node, Some(stream), Kind::Delete).await;
+            self.write(node, Some(stream), Kind::Delete, None).await;
             return;
         }
         // A fork follows an append through the same node, so that its boundary means the same to both.
-        if let Some((_, boundary)) = self.write(node, Some(stream), Kind::Append).await
+        if let Some((_, tail)) = self.write(node, Some(stream), Kind::Append, None).await
             && rng.chance(12)
         {
             let source = stream;
-            let forked = self.write(node, None, Kind::Fork { source, boundary }).await;
+            let boundary = tail.position();
+            let forked = self
+                .write(node, None, Kind::Fork { source, boundary }, tail.tag())
+                .await;
             streams.extend(forked.map(|(id, _)| id));
         }
     }
 
-    /// Returns the write's id and the stream's tail if it is acknowledged.
-    async fn write(&self, node: usize, stream: Option<usize>, kind: Kind) -> Option<(usize, u64)> {
+    /// Returns the write's id and the stream's tail if it is acknowledged. `tag` is that of a fork's boundary.
+    async fn write(&self, node: usize, stream: Option<usize>, kind: Kind, tag: Option<u64>) -> Option<(usize, Offset)> {
         let id = self.ledger.borrow_mut().send(stream, kind, node, now_ms());
         let path = path(stream.unwrap_or(id));
         let (request, body) = match kind {
@@ -85,7 +88,7 @@ impl Clients {
             Kind::Fork { source, boundary } => {
                 let request = Request::put(&path)
                     .header("stream-forked-from", self::path(source))
-                    .header("stream-fork-offset", Offset::new(boundary)?.to_string());
+                    .header("stream-fork-offset", Offset::new(boundary)?.with_tag(tag).to_string());
                 (request, Vec::new())
             }
             Kind::Append => (Request::post(&path), message(id)),
@@ -94,11 +97,12 @@ impl Clients {
         let response = timeout(REQUEST_TIMEOUT, send(node, request, body.into())).await;
         let response = response.ok()?.ok()?;
         let status = response.status();
-        let tail = next_offset(&response).map_or(0, Offset::position);
+        let offset = next_offset(&response).unwrap_or_default();
+        let tail = offset.position();
         trace::line(&format!("write {id} {kind:?} {path} on n{node}: {status} {tail}"));
         status.is_success().then(|| {
             self.ledger.borrow_mut().acknowledge(id, tail, now_ms());
-            (id, tail)
+            (id, offset)
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use weir_admin_api::policies::{StreamUsage, UsageQuery};
 use weir_admin_api::repair::{Erase, Erasure};
 use weir_admin_api::routes;
 
@@ -89,6 +90,31 @@ pub(super) async fn erase(client: &ApiClient, args: &EraseArgs, json: bool) -> R
             (value, erasure, summary),
         ))
     };
-    let (value, erasure, summary) = job::follow(client, &["erasure", "split"], UNREACHABLE_TIMEOUT, poll).await?;
-    job::finish(json, &value, &summary, &failures(&erasure))
+    let (mut value, erasure, mut summary) =
+        job::follow(client, &["erasure", "split"], UNREACHABLE_TIMEOUT, poll).await?;
+    let failures = failures(&erasure);
+    if args.wait && failures.is_empty() {
+        let all_streams = UsageQuery {
+            prefix: String::new(),
+            limit: None,
+        };
+        let (usage_value, usage) = api::query(client, routes::GetUsage, &all_streams).await?;
+        value["kept_for_forks"] = usage_value["kept_for_forks"].clone();
+        summary += &describe_kept(&usage.kept_for_forks);
+    }
+    job::finish(json, &value, &summary, &failures)
+}
+
+/// A fork's messages are its own, so they are no failure. But the operator may have meant to erase them too.
+fn describe_kept(streams: &[StreamUsage]) -> String {
+    if streams.is_empty() {
+        return String::new();
+    }
+    let lines = streams
+        .iter()
+        .map(|stream| format!("\n  {}: {}", stream.name, size(stream.bytes)));
+    format!(
+        "\ndeleted streams keep messages until their forks are deleted too; the largest are:{}",
+        String::from_iter(lines)
+    )
 }

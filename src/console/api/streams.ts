@@ -1,7 +1,7 @@
 import { encodePath } from "../lib/url"
 import { ApiError } from "./error"
 import { type ApiRequest, type ApiResponse, eventual, jsonOf, type MaybeStale, readAvailable, send } from "./http"
-import { formatOffset, parseOffset } from "./offset"
+import { formatOffset, noteOffset, parseOffset } from "./offset"
 
 /** A stream in a list. Its totals leave out what a fork inherited. */
 export interface StreamEntry {
@@ -107,12 +107,13 @@ export function headStream(name: string, signal: AbortSignal): Promise<MaybeStal
   const parse = ({ headers }: ApiResponse): Stream => {
     const number = (header: string) => (headers.has(header) ? Number(headers.get(header)) : undefined)
     const snapshot = headers.get("Stream-Snapshot-Offset")
+    const incarnation = headers.get("Stream-Incarnation") ?? undefined
     return {
       name,
-      incarnation: headers.get("Stream-Incarnation") ?? undefined,
+      incarnation,
       contentType: headers.get("Content-Type") ?? "application/octet-stream",
       earliest: parseOffset(headers.get("Stream-Earliest-Offset") ?? "0"),
-      tail: parseOffset(headers.get("Stream-Next-Offset") ?? ""),
+      tail: noteOffset({ name, incarnation }, headers.get("Stream-Next-Offset") ?? ""),
       snapshot: snapshot === null ? undefined : parseOffset(snapshot),
       closed: headers.has("Stream-Closed"),
       abandoned: headers.has("Weir-Abandoned"),
@@ -134,10 +135,10 @@ const put = (name: string, headers: ApiRequest["headers"]): ApiRequest => ({
 export const createStream = (name: string, contentType: string, ttlSeconds?: number): ApiRequest =>
   put(name, { "Content-Type": contentType, "Stream-TTL": ttlSeconds?.toString() })
 
-export const forkStream = (source: StreamRef, name: string, position?: number): ApiRequest =>
+export const forkStream = (source: StreamRef, name: string, offset?: string): ApiRequest =>
   put(name, {
     "Stream-Forked-From": `/${streamPath(source.name)}`,
-    "Stream-Fork-Offset": position === undefined ? undefined : formatOffset(position),
+    "Stream-Fork-Offset": offset,
   })
 
 /** The precondition keeps a write from reaching a stream that was re-created while its dialog was open. */
@@ -147,15 +148,18 @@ const write = (method: "POST" | "DELETE", stream: StreamRef, headers?: ApiReques
   headers: { ...headers, "Stream-Incarnation": stream.incarnation },
 })
 
-export const appendToStream = (stream: StreamRef, body: ApiRequest["body"], isSnapshot: boolean): ApiRequest => ({
-  ...write("POST", stream, { "Content-Type": stream.contentType, "Weir-Snapshot": isSnapshot ? "true" : undefined }),
+export const appendToStream = (stream: Stream, body: ApiRequest["body"], isSnapshot: boolean): ApiRequest => ({
+  ...write("POST", stream, {
+    "Content-Type": stream.contentType,
+    ...(isSnapshot && { "Weir-Snapshot": "true", "Stream-Expected-Offset": formatOffset(stream, stream.tail) }),
+  }),
   body,
 })
 
 export const closeStream = (stream: StreamRef): ApiRequest => write("POST", stream, { "Stream-Closed": "true" })
 
-export const trimStream = (stream: StreamRef, position: number): ApiRequest =>
-  write("POST", stream, { "Weir-Trim-Before": formatOffset(position) })
+export const trimStream = (stream: StreamRef, offset: string): ApiRequest =>
+  write("POST", stream, { "Weir-Trim-Before": offset })
 
 export const deleteStream = (stream: StreamRef): ApiRequest => write("DELETE", stream)
 

@@ -32,12 +32,13 @@ export interface Subscription {
   wake_stream?: string
   lease_ttl_ms: number
   created_at: string
-  created_by?: { token?: string; subject?: string | null }
+  created_by?: { token?: string; subject?: string | null; expires_at?: string }
   streams: Link[]
   linked_streams: number
   pending_streams: number
   pending_bytes: number
   streams_left_out?: boolean
+  missed_streams?: number
   suspended?: string
   wake?: { holder?: string; lease_expires_at?: string }
   delivery?: { failures: number; last_failure: string | null; next_attempt_at?: string }

@@ -1,6 +1,7 @@
 // What people type for a stream, a prefix or an offset, by the rules of src/protocol/input.rs. The prefixes of policies
 // and usage go to the server as they were typed.
-import { parseOffset } from "../api/offset"
+import { formatOffset, isWholeOffset, parseOffset } from "../api/offset"
+import type { Stream } from "../api/streams"
 
 /** The stream root, alone or after a URL's scheme or something like a host. */
 const ROOT = /^(?:(?:[^/]*:\/\/|localhost(?=\/)|[^/]*\.|[^/]+:\d+(?=\/)).*?)?\/v1\/stream(?:\/|$)/
@@ -62,4 +63,9 @@ export function parsePosition(text: string, stream: { earliest: number; tail: nu
   if (text.trim() === "snapshot" && stream.snapshot !== undefined) return stream.snapshot
   if (text.trim() === "-1") return stream.earliest
   return text.trim() === "now" ? stream.tail : parseOffset(text)
+}
+
+/** The offset to send for what was typed. A whole one keeps its tag, so that the server refuses that of another history. */
+export function offsetIn(text: string, stream: Stream): string {
+  return isWholeOffset(text) ? text.trim() : formatOffset(stream, parsePosition(text, stream))
 }

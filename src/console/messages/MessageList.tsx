@@ -92,7 +92,7 @@ function Entry({ item, stream, view, fork, onAction }: ViewerProps & { item: Ite
   return (
     <li class={inherited ? "inherited" : undefined}>
       {isRow(item) ? (
-        <MessageRow row={item} format={formatFor(stream, view)} find={view.find} onAction={onAction}>
+        <MessageRow stream={stream} row={item} format={formatFor(stream, view)} find={view.find} onAction={onAction}>
           {notes}
         </MessageRow>
       ) : (

@@ -2,6 +2,7 @@ import { ChevronRight, GitFork, Scissors } from "lucide-preact"
 import type { ComponentChildren } from "preact"
 import { useMemo, useState } from "preact/hooks"
 import { formatOffset } from "../api/offset"
+import type { StreamRef } from "../api/streams"
 import { formatBytes } from "../lib/format"
 import { Highlighted } from "../search/Highlighted"
 import { patternOf } from "../search/match"
@@ -17,6 +18,7 @@ const LINE_CHARACTERS = 2100
 const decoder = new TextDecoder()
 
 interface Props {
+  stream: StreamRef
   row: Span
   format: Format
   /** The text that was searched for. */
@@ -62,7 +64,7 @@ function Preview({ source, find }: { source: string; find?: string }) {
   return <Highlighted text={text} find={find} limit={PREVIEW_CHARACTERS} reach={PREVIEW_CHARACTERS / 3} />
 }
 
-function JsonRow({ row: { start, bytes }, find, onAction, children }: Props) {
+function JsonRow({ stream, row: { start, bytes }, find, onAction, children }: Props) {
   const [open, setOpen] = useState(false)
   const source = useMemo(() => decoder.decode(bytes.subarray(0, -1)), [bytes])
   const preview = useMemo(() => <Preview source={source} find={find} />, [source, find])
@@ -81,7 +83,7 @@ function JsonRow({ row: { start, bytes }, find, onAction, children }: Props) {
           <JsonTree source={source} />
           <div class="row">
             <CopyButton label="Copy message" text={source} />
-            <CopyButton label="Copy offset" text={formatOffset(start)} />
+            <CopyButton label="Copy offset" text={formatOffset(stream, start)} />
             <button class="button small" onClick={() => onAction("fork", start + bytes.length)}>
               <GitFork />
               Fork after

@@ -50,7 +50,7 @@ export function Timeline(props: ViewerProps) {
   const query =
     live || !span
       ? { offset: "-1", tail: MAX_ROWS, live: closed ? undefined : "sse" }
-      : { offset: formatOffset(span.start) }
+      : { offset: formatOffset(stream, span.start) }
   return (
     <>
       <div class="viewport">

@@ -1,6 +1,6 @@
 // Reads one screenful of a stream, at a cost that does not depend on the stream's length.
 import { eventual, send } from "../api/http"
-import { formatOffset, parseOffset } from "../api/offset"
+import { formatOffset, isWholeOffset, noteOffset, parseOffset } from "../api/offset"
 import { streamPath, type StreamRef } from "../api/streams"
 import type { Params } from "../lib/url"
 import { concat, endOf, formatOf, HEX_ROW_BYTES, MAX_ROWS, rowsOf, slice, type Span } from "./rows"
@@ -38,12 +38,17 @@ export async function readPage(
   const isJson = formatOf(stream.contentType) === "json"
   const bytes = isJson ? body.subarray(body.length > 2 ? 1 : 2).fill(COMMA, -1) : body
   return {
-    start: parseOffset(headers.get("Stream-Next-Offset") ?? "") - bytes.length,
+    start: noteOffset(stream, headers.get("Stream-Next-Offset") ?? "") - bytes.length,
     bytes,
     earliest: parseOffset(headers.get("Stream-Earliest-Offset") ?? "0"),
     upToDate: headers.has("Stream-Up-To-Date"),
     closed: headers.has("Stream-Closed"),
   }
+}
+
+/** Fails if an offset that was typed or linked belongs to another history of the stream. */
+export async function checkOffset(stream: StreamRef, text: string | undefined, signal: AbortSignal): Promise<void> {
+  if (text && isWholeOffset(text)) await readPage(stream, { offset: text.trim(), max_bytes: 1 }, signal)
 }
 
 export class Reader {
@@ -63,7 +68,7 @@ export class Reader {
 
   /** The first rows from a position, or from the beginning. */
   async from(position?: number): Promise<Span> {
-    const page = await this.read({ offset: position === undefined ? "-1" : formatOffset(position) })
+    const page = await this.read({ offset: position === undefined ? "-1" : formatOffset(this.stream, position) })
     const start = position ?? page.earliest
     const span = slice(page, start, this.format === "json" ? Infinity : start + this.pageBytes)
     const rows = rowsOf(span, this.format)
@@ -79,7 +84,10 @@ export class Reader {
 
   /** Waits for appends, and returns the new last rows. Skips ahead if more than a page has arrived. */
   async follow(shown: Span): Promise<{ span: Span; closed: boolean }> {
-    const page = await this.read({ offset: formatOffset(endOf(shown)), live: "long-poll" }, LONG_POLL_TIMEOUT_MS)
+    const page = await this.read(
+      { offset: formatOffset(this.stream, endOf(shown)), live: "long-poll" },
+      LONG_POLL_TIMEOUT_MS,
+    )
     if (page.bytes.length === 0) return { span: shown, closed: page.closed }
     if (!page.upToDate) return { span: await this.before(), closed: false }
     return { span: this.lastRows(concat(shown, slice(page, endOf(shown)))), closed: page.closed }
@@ -87,7 +95,7 @@ export class Reader {
 
   /** With `before`, the server keeps the last messages if they do not all fit into a page. */
   private messagesBefore(position?: number): Promise<Span> {
-    const before = position === undefined ? "now" : formatOffset(position)
+    const before = position === undefined ? "now" : formatOffset(this.stream, position)
     return this.read({ offset: "-1", tail: this.maxRows, before })
   }
 
@@ -98,7 +106,7 @@ export class Reader {
     const start = Math.max(now.earliest, end - this.pageBytes)
     let span: Span = { start, bytes: new Uint8Array() }
     while (endOf(span) < end) {
-      const page = await this.read({ offset: formatOffset(endOf(span)) })
+      const page = await this.read({ offset: formatOffset(this.stream, endOf(span)) })
       span = concat(span, slice(page, endOf(span), end))
       if (page.upToDate) break
     }

@@ -4,7 +4,7 @@ import { parseOffset } from "../api/offset"
 import type { StreamRef } from "../api/streams"
 import { useVisible } from "../lib/useVisible"
 import { wait } from "../lib/wait"
-import { Reader } from "./read"
+import { checkOffset, Reader } from "./read"
 import { endOf, type Span } from "./rows"
 import type { View } from "./view"
 
@@ -35,6 +35,7 @@ export function useMessages({ name, incarnation, contentType }: StreamRef, { as,
       setState({ span })
     }
     const load = async () => {
+      await checkOffset({ name, incarnation, contentType }, offset, signal)
       if (offset) return show(await reader.from(offset === "-1" ? undefined : parseOffset(offset)))
       if (before) {
         const end = parseOffset(before)

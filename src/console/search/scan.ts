@@ -17,7 +17,7 @@ export class Scan {
 
   /** The next page, which may end within a line. If it fails or is aborted, it can be called again. */
   async next(signal: AbortSignal): Promise<{ span: Span; upToDate: boolean; closed: boolean }> {
-    const offset = this.position === undefined ? "-1" : formatOffset(this.position)
+    const offset = this.position === undefined ? "-1" : formatOffset(this.stream, this.position)
     const page = await retrying(() => readPage(this.stream, { offset, max_bytes: PAGE_BYTES }, signal))
     signal.throwIfAborted()
     const span = slice(page, this.position ?? page.start, this.end)

@@ -3,6 +3,7 @@ import { ApiError } from "../api/error"
 import { parseOffset } from "../api/offset"
 import type { StreamRef } from "../api/streams"
 import { wait } from "../lib/wait"
+import { checkOffset } from "../messages/read"
 import { MAX_ROWS } from "../messages/rows"
 import { formatFor, isRow, type Item, type View } from "../messages/view"
 import { Scan } from "./scan"
@@ -28,13 +29,20 @@ class Search {
   private readonly selector
   private readonly found: Item[] = []
   private bytes = 0
+  private uncheckedOffset?: string
 
-  constructor(stream: StreamRef, view: View) {
+  constructor(
+    private readonly stream: StreamRef,
+    view: View,
+  ) {
+    this.uncheckedOffset = view.offset
     this.scan = new Scan(stream, !view.offset || view.offset === "-1" ? undefined : parseOffset(view.offset))
     this.selector = new Selector(formatFor(stream, view), view)
   }
 
   async step(signal: AbortSignal): Promise<void> {
+    await checkOffset(this.stream, this.uncheckedOffset, signal)
+    this.uncheckedOffset = undefined
     const { span, upToDate, closed } = await this.scan.next(signal)
     for (const item of this.selector.add(span, upToDate)) {
       const isFull = this.found.length >= MAX_ROWS || this.bytes >= MAX_MATCH_BYTES

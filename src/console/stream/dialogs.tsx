@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks"
 import { appendToStream, closeStream, deleteStream, forkStream, type Stream, trimStream } from "../api/streams"
 import { formatBytes } from "../lib/format"
-import { nameIn, parseNewName, parsePosition } from "../lib/input"
+import { nameIn, offsetIn, parseNewName } from "../lib/input"
 import { href, useRoute } from "../lib/route"
 import { parentOf } from "../lib/url"
 import { formatOf } from "../messages/rows"
@@ -58,7 +58,7 @@ export function ForkDialog({ stream, position, onClose }: Props) {
       done="Fork created"
       next={href("stream", { name: nameIn(name) })}
       onClose={onClose}
-      request={() => forkStream(stream, parseNewName(name), offset.trim() ? parsePosition(offset, stream) : undefined)}
+      request={() => forkStream(stream, parseNewName(name), offset.trim() ? offsetIn(offset, stream) : undefined)}
     >
       <Field label="Name of the fork" required value={name} onValue={setName} />
       <Field
@@ -82,7 +82,7 @@ export function TrimDialog({ stream, position, onClose }: Props) {
       destructive
       next={href("stream", { name: stream.name })}
       onClose={onClose}
-      request={() => trimStream(stream, parsePosition(offset, stream))}
+      request={() => trimStream(stream, offsetIn(offset, stream))}
     >
       <p>
         This drops the messages of <strong class="name">{stream.name}</strong> before the offset, and cannot be undone.

@@ -94,6 +94,7 @@ function Details({
   lease_ttl_ms,
   created_at,
   created_by,
+  missed_streams,
 }: Subscription) {
   const facts = {
     Type: type,
@@ -108,6 +109,8 @@ function Details({
     "Lease ends": wake?.lease_expires_at && <Time at={wake.lease_expires_at} />,
     Created: <Time at={created_at} />,
     "Created by": created_by?.token ?? created_by?.subject,
+    "JWT expires": created_by?.expires_at && <Time at={created_by.expires_at} />,
+    "Streams gone unread": missed_streams,
   }
   return (
     <Card title="Details">

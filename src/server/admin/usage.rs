@@ -88,6 +88,7 @@ pub(super) fn render(prefix: &str, usage: &weir_cluster::Usage, limit: u32) -> U
         truncated: usage.truncated,
         largest: usage.largest.iter().map(render_stream).collect(),
         busiest: usage.busiest.iter().map(render_stream).collect(),
+        kept_for_forks: usage.kept_for_forks.iter().map(render_stream).collect(),
         quota: None,
         drops: None,
     }

@@ -63,6 +63,9 @@ pub struct Usage {
     /// The part of `total` that is in the cold tier.
     #[prost(uint64, tag = "8")]
     pub tiered_bytes: u64,
+    /// The deleted and expired streams that keep the most for their forks, in descending order.
+    #[prost(message, repeated, tag = "9")]
+    pub kept_for_forks: Vec<StreamUsage>,
 }
 
 impl Usage {
@@ -81,6 +84,7 @@ impl Usage {
         }
         self.largest.extend(page.largest);
         self.busiest.extend(page.busiest);
+        self.kept_for_forks.extend(page.kept_for_forks);
         self.rank(ranked);
     }
 
@@ -91,6 +95,7 @@ impl Usage {
             streams.truncate(ranked as usize);
         };
         rank(&mut self.largest, |stream| stream.bytes);
+        rank(&mut self.kept_for_forks, |stream| stream.bytes);
         rank(&mut self.busiest, |stream| stream.bytes_per_minute);
     }
 }

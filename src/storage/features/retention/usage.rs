@@ -30,6 +30,9 @@ impl Usage {
             bytes,
             bytes_per_minute: record.retention.bytes_per_minute(now),
         };
+        if matches!(record.state, State::Deleted | State::Expired) {
+            self.kept_for_forks.push(stream.clone());
+        }
         self.largest.push(stream.clone());
         self.busiest.push(stream);
     }
