@@ -48,7 +48,9 @@ export async function readPage(
 
 /** Fails if an offset that was typed or linked belongs to another history of the stream. */
 export async function checkOffset(stream: StreamRef, text: string | undefined, signal: AbortSignal): Promise<void> {
-  if (text && isWholeOffset(text)) await readPage(stream, { offset: text.trim(), max_bytes: 1 }, signal)
+  const offset = text?.trim() ?? ""
+  if (!isWholeOffset(offset) || offset === formatOffset(stream, parseOffset(offset))) return
+  await readPage(stream, { offset, max_bytes: 1 }, signal)
 }
 
 export class Reader {

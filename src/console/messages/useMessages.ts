@@ -35,7 +35,7 @@ export function useMessages({ name, incarnation, contentType }: StreamRef, { as,
       setState({ span })
     }
     const load = async () => {
-      await checkOffset({ name, incarnation, contentType }, offset, signal)
+      await checkOffset({ name, incarnation, contentType }, offset || before, signal)
       if (offset) return show(await reader.from(offset === "-1" ? undefined : parseOffset(offset)))
       if (before) {
         const end = parseOffset(before)

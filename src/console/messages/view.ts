@@ -1,4 +1,5 @@
 // The state of the message viewer, as it is in the URL.
+import { formatOffset } from "../api/offset"
 import type { Stream, StreamRef } from "../api/streams"
 import { href } from "../lib/route"
 import type { Part } from "../text/join"
@@ -35,8 +36,13 @@ export const isRow = (item: Item): item is Span => "bytes" in item
 
 export const isSearch = ({ find, where }: Selection): boolean => !!(find || where)
 
-export const viewHref = ({ name }: StreamRef, { as, field, find, where }: Selection, { offset, before }: Anchor = {}) =>
-  href("stream", { name, as, field, find, where, offset, before })
+/** A position becomes a whole offset, so that a saved link is refused by a later stream of the same name. */
+export function viewHref(stream: StreamRef, { as, field, find, where }: Selection, anchor: Anchor = {}): string {
+  const [offset, before] = [anchor.offset, anchor.before].map((text) =>
+    /^\d{1,15}$/.test(text ?? "") ? formatOffset(stream, Number(text)) : text,
+  )
+  return href("stream", { name: stream.name, as, field, find, where, offset, before })
+}
 
 /** Joining and filtering need whole lines, where the plain view cuts long ones. */
 export function formatFor({ contentType }: StreamRef, { as, where }: Selection): Format {

@@ -13,7 +13,7 @@ function advice({ code, status }: ApiError): string {
   if (code === "unreachable") return "Check that the node is running, or open the console of another node."
   if (code === "outcome-unknown") return "Check whether it took effect before you try again."
   if (status === 401) return "Sign in with a valid token."
-  if (status === 403 && !["cross-site", "unknown-host"].includes(code))
+  if (status === 403 && !["not-local", "cross-site", "unknown-host"].includes(code))
     return "Sign in with a token that has this permission."
   if (status === 503) return "The node may be starting, or lack a quorum."
   return ""
