@@ -103,7 +103,7 @@ impl PeerPort {
     /// The nodes read a new token at different times. So the earlier ones remain proofs until all nodes that respond have the new one.
     async fn follow_token(&self, node: &Admin) {
         let first_of_token = usize::from(self.trust.borrow().certificates != PeerCertificates::Unused);
-        let mut known = self.first_token.clone();
+        let mut known = self.first_token;
         loop {
             sleep(ROTATION_POLL_INTERVAL).await;
             let token = self.policies.as_ref().and_then(operator_token);
@@ -130,5 +130,5 @@ impl PeerPort {
 }
 
 fn operator_token(policies: &Policies) -> Option<SecretHash> {
-    policies.borrow().operator.clone()
+    policies.borrow().operator
 }
