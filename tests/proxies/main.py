@@ -1,6 +1,7 @@
 """Runs a proxy with the manual's configuration in front of three nodes. Usage: main.py WEIR DIRECTORY PROXY"""
 
 import contextlib
+import os
 import re
 import subprocess
 import sys
@@ -12,8 +13,28 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
 from weir_kit import Addresses, Process, announce_fault, cluster_of, free_base_port, running, wait_until
 
-from load import CLIENT_ADDRESS, Load, succeeds
+from load import CLIENT_ADDRESS, Load, request, succeeds
 
+# An address that is not this machine's loopback. It exists only in the test's own network namespace.
+STRANGER = "192.0.2.2"
+
+
+def enter_namespace() -> bool:
+    """Starts this script again in a network namespace, if this user may create one."""
+    if os.environ.get("PROXIES_NAMESPACE"):
+        subprocess.run(
+            ["ip", "-batch", "-"], input=f"link set lo up\naddr add {STRANGER}/32 dev lo\n".encode(), check=True
+        )
+        return True
+    unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
+    with contextlib.suppress(OSError, subprocess.CalledProcessError):
+        subprocess.run([*unshare, "true"], check=True, capture_output=True)
+        variables = {"PROXIES_NAMESPACE": "1", "PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin"}
+        os.execvpe("unshare", [*unshare, sys.executable, "-B", *sys.argv], os.environ | variables)
+    return False
+
+
+HAS_NAMESPACE = enter_namespace()
 WEIR, HOME, PROXY = map(Path, sys.argv[1:])
 MANUAL = Path(__file__).parents[2] / "src/docs/proxy.md"
 BASE_PORT = free_base_port(range(-1, 31))
@@ -26,6 +47,7 @@ CLIENT_TIMEOUT_S = None if CHECKS_HEALTH else 3
 STREAMS = 4
 # A preflight needs no majority.
 PREFLIGHT = ("OPTIONS", "/v1/stream/any")
+SIGNATURE = "AVivbNZwLUlrkiCFIzpNEHxnVu7rONfVDtPhRkdcVDs"
 
 thread_errors = []
 threading.excepthook = thread_errors.append
@@ -56,10 +78,14 @@ def start_proxy():
     file = HOME / "proxy.conf"
     text = from_manual(PROXY.name)
     if CHECKS_HEALTH:
-        file.write_text("global\n maxconn 200\n" + re.sub(r"(timeout (client|server)) \w+", r"\1 1h", text))
+        file.write_text(
+            "global\n maxconn 200\n log stderr local0\n" + re.sub(r"(timeout (client|server)) \w+", r"\1 1h", text)
+        )
         return Process([PROXY, "-db", "-f", file], HOME / "proxy.log").start()
     paths = "".join(f"{kind}_temp_path {kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-    file.write_text(f"daemon off; master_process off; pid pid; events {{}} http {{ access_log off; {paths} {text} }}")
+    # The recipe must override the logs of a distribution's configuration.
+    block = "access_log proxy-inherited.log;" + paths + text.replace("/var/log/nginx/", "proxy-")
+    file.write_text(f"user root; daemon off; master_process off; pid pid; events {{}} http {{ {block} }}")
     return Process([PROXY, "-p", HOME, "-c", file, "-e", "stderr"], HOME / "proxy.log").start()
 
 
@@ -100,6 +126,32 @@ def check_addresses(nodes):
     for port, target in (BASE_PORT, PREFLIGHT), (BASE_PORT + 2, ("GET", "/v1/whoami")):
         assert logged(f"trusted-{port}", port, target, "127.0.0.1") == claimed
         assert logged(f"untrusted-{port}", port, target, CLIENT_ADDRESS) == CLIENT_ADDRESS
+
+
+def check_strangers() -> None:
+    """The nodes have no authentication, and the proxy connects to them from loopback."""
+    if not HAS_NAMESPACE:
+        print("a proxy's remote clients: SKIPPED: needs root or user namespaces")
+        return
+    for headers in {}, {"X-Forwarded-For": "127.0.0.1"}, {"Connection": "X-Forwarded-For"}:
+        for method in "GET", "PUT":
+            with request(PROXY_PORT, method, "/v1/stream/any", headers=headers, source=STRANGER) as response:
+                assert response.status == 403 and b"not-local" in response.read(), (method, headers, response.status)
+
+
+def check_links_are_not_logged(name: str) -> None:
+    """A page that was opened by a signed link also sends it as the referrer."""
+
+    def logs() -> str:
+        return "".join(file.read_text() for file in HOME.glob("proxy*.log*"))
+
+    path = f"/v1/stream/{name}"
+    link = f"{path}?link=web_1800000000_{SIGNATURE}"
+    for _ in NODE_PORTS:
+        with request(PROXY_PORT, "GET", link, headers={"Referer": f"http://localhost{link}"}) as response:
+            response.read()
+    eventually(lambda: path in logs(), f"{path} in the proxy's log")
+    assert SIGNATURE not in logs(), logs()
 
 
 def wait_for_messages(loads, count, when):
@@ -164,12 +216,18 @@ def main():
         stack.callback(proxy.kill)
         eventually(lambda: proxy.must_live() or reuses_connections(), "the proxy to reuse its connections")
         check_addresses(nodes)
+        check_strangers()
+        check_links_are_not_logged("linked")
         announce_fault()
         check_frozen_node(nodes)
         if CHECKS_HEALTH:
             check_lost_majority(nodes, proxy)
         else:
             check_writes_are_sent_once(nodes)
+        # With an error of its own, nginx logs the whole request.
+        for node in nodes:
+            node.kill()
+        check_links_are_not_logged("failed")
 
 
 main()

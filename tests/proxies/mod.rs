@@ -1,5 +1,6 @@
 //! Runs the configurations of `src/docs/proxy.md` in front of three nodes. The Python beside this file does the work.
 
+use weir_test_kit::announce;
 use weir_test_kit::paths::{binary, scratch_on_tmpfs, tests_dir};
 use weir_test_kit::process::{command, require};
 use weir_test_kit::program::run;
@@ -19,10 +20,11 @@ fn check(proxy: &str) {
     let program = require(&[proxy, &format!("/usr/sbin/{proxy}")]);
     let scratch = scratch_on_tmpfs();
     let script = tests_dir().join("proxies/main.py");
-    run(command("python3")
+    let skipped = run(command("python3")
         .arg("-B")
         .arg(script)
         .arg(binary())
         .arg(scratch.path())
         .arg(program));
+    skipped.lines().for_each(announce);
 }
