@@ -19,7 +19,8 @@ FROM gcr.io/distroless/cc-debian13:nonroot
 COPY --from=build /image/usr/local/bin/weir /usr/local/bin/weir
 # A new volume takes the owner of the directory it covers, so the program may write there.
 COPY --from=build --chown=65532:65532 /image/var/lib/weir /var/lib/weir
-# Inside a container loopback reaches nobody. Everything else keeps the program's own defaults.
+# Inside a container loopback reaches nobody. Everything else keeps the program's own defaults, so callers outside the container
+# are refused until it is given WEIR_AUTH_TOKEN_FILE or WEIR_AUTH=off.
 ENV WEIR_DATA_DIR=/var/lib/weir \
     WEIR_LISTEN=0.0.0.0:4437 \
     WEIR_ADMIN_LISTEN=0.0.0.0:4439

@@ -1,8 +1,10 @@
 # Three nodes on one machine, for development: docker compose -f deploy/compose.yaml up --build --wait
-# There is no authentication, so ports are published on loopback only. The manual is src/docs/compose.md.
+# The manual is src/docs/compose.md.
 name: weir
 
 x-settings: &settings
+  # Everybody who reaches a node may do everything, so the ports below are published on loopback only.
+  WEIR_AUTH: "off"
   WEIR_NODES: weir-1:4436,weir-2:4436,weir-3:4436
   WEIR_PEER_LISTEN: 0.0.0.0:4436
   WEIR_DRAIN_TIMEOUT: 10s

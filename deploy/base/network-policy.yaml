@@ -1,5 +1,5 @@
-# Peers and administrators are not asked who they are, so only the nodes reach those ports. The kubelet's probes come
-# from the pod's own machine and `kubectl exec` from inside the pod; neither is restricted by this.
+# Only the nodes need the peer and admin ports. The kubelet's probes come from the pod's own machine and `kubectl exec` from
+# inside the pod; neither is restricted by this.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -140,6 +140,15 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/weir
+            - name: logins
+              mountPath: /etc/weir/logins
+              readOnly: true
+      volumes:
+        # No pod starts until you have created this Secret, with the operator's token under the key "token".
+        - name: logins
+          secret:
+            secretName: weir-logins
+            defaultMode: 0440
   volumeClaimTemplates:
     - metadata:
         name: data

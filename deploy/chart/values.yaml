@@ -26,6 +26,7 @@ storage:
     className: ""
 
 # Weir's settings, by their keys in src/docs/reference/configuration.md. A change restarts the pods one at a time.
+# `auth: "off"` lets everybody who reaches the pods do everything.
 config:
   log_format: json
   # Chosen to fit resources.limits.memory. Caches and queues follow that limit by themselves.
@@ -52,23 +53,23 @@ spread:
   zones: preferred
 
 tls:
-  # Encrypts all three ports. cert-manager issues each certificate for which you name no Secret, from a CA of this release.
+  # Encrypts the client and admin ports. cert-manager issues each certificate for which you name no Secret, from a CA of this release.
   enabled: false
-  # Your Secret with tls.crt and tls.key, for the client and admin ports.
+  # Your Secret with tls.crt and tls.key, for these two ports.
   secretName: ""
-  # Your Secret with tls.crt, tls.key and ca.crt, by which nodes authenticate each other.
-  peerSecretName: ""
   # More names for the certificate that cert-manager issues for clients.
   dnsNames: []
-  # The setting peer_tls. To encrypt a running cluster, upgrade three times: accept, use, require.
-  peers: require
+  # "require" makes nodes prove their membership by certificates, in place of the operator's token. On a running cluster, "accept" is
+  # the step between the two.
+  peers: ""
+  # Your Secret with tls.crt, tls.key and ca.crt, for tls.peers.
+  peerSecretName: ""
 # Used only for the names in that certificate.
 clusterDomain: cluster.local
 
 auth:
-  # Requires clients and operators to log in.
-  enabled: false
-  # Your Secret with the operator's token under the key "token".
+  # Your Secret with the operator's token under the key "token". By default, the first install generates the Secret NAME-logins, which
+  # Helm never changes or deletes. Tools that only render the chart, such as Argo CD, need a name here.
   secretName: ""
 
 # How nodes and backups reach a bucket, for backup.url, config.tier_url and config.restore_from.
@@ -121,7 +122,7 @@ serviceMonitor:
   interval: 30s
   # The job label, by which the alert rules and the dashboard tell clusters apart.
   job: weir
-  # With auth: your Secret with any token of `weir token` under the key "token".
+  # Your Secret with any token of `weir token` under the key "token". By default, Prometheus gets the operator's token.
   tokenSecretName: ""
   # With tls.secretName: how Prometheus verifies your certificate, for example {serverName: streams.example.org}.
   tlsConfig: {}

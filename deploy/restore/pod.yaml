@@ -1,5 +1,5 @@
 # Restores a backup into the claim data-weir-0. `kubectl cp` needs tar, which Weir's image lacks, so an init container
-# receives the files. The steps are in src/docs/kubernetes.md.
+# receives the files. The result is a copy until `weir cluster promote`. The steps are in src/docs/kubernetes.md.
 apiVersion: v1
 kind: Pod
 metadata:

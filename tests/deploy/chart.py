@@ -2,14 +2,15 @@
 
 import shutil
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import yaml
 
 import helm
-from helm import BACKED_UP, MONITORED, SECURE
+from helm import BACKED_UP, MONITORED, OPEN, SECURE
 from rules import is_subset
-from world import variables
+from world import World, secret_of, variables
 
 PASSED_TO_THE_POD = {
     "imagePullSecrets": [{"name": "registry"}],
@@ -28,7 +29,7 @@ CUSTOM = {
     "storage": {"size": "1024Gi", "className": "fast", "journal": {"size": "8Gi"}},
     "drainSeconds": 90,
     "spread": {"zones": "required"},
-    "tls": {"enabled": True, "peerSecretName": "123", "dnsNames": ["*.example.org"]},
+    "tls": {"enabled": True, "peers": "accept", "peerSecretName": "123", "dnsNames": ["*.example.org"]},
     "service": {"type": "LoadBalancer", "annotations": {"internal": "true"}},
     "serviceMonitor": SECURE["serviceMonitor"] | {"labels": {"release": "prometheus"}},
     "prometheusRule": {"enabled": True},
@@ -42,6 +43,7 @@ CUSTOM = {
         "tier_url": "s3://acme/tier",
         "restore_from": "s3://acme/backups",
         "log_format": None,
+        "cors_allow_origin": [],
         "auth_anonymous": ["read:a", "read:b"],
         "auth_jwt_issuer": ISSUER,
         "auth_jwt_secret_file": "/etc/jwt/secret",
@@ -73,7 +75,7 @@ RELAXED = {
     "spread": {"machines": "preferred"},
     "networkPolicy": {"enabled": False},
     "podSecurityContext": {"runAsUser": None, "runAsGroup": None, "fsGroup": None},
-    "tls": {"enabled": True, "secretName": "public", "peerSecretName": "private"},
+    "tls": {"enabled": True, "secretName": "public", "peers": "require", "peerSecretName": "private"},
     "serviceMonitor": {"enabled": True, "tlsConfig": {"serverName": "streams.example.org"}},
 }
 LONGEST_RELEASE = "r" * 47
@@ -90,11 +92,21 @@ BAD_VALUES = [
     ({"tls": {"enabled": "false"}}, "boolean"),
     ({"tls": {"secretName": "a"}}, "without tls.enabled"),
     ({"tls": {"enabled": True, "secretName": "a", "dnsNames": ["b"]}}, "tls.dnsNames has no effect"),
-    ({"auth": {"enabled": True}}, "needs auth.secretName"),
-    ({"auth": {"secretName": "a"}}, "without auth.enabled"),
-    ({"config": {"auth_jwt_audience": "a"}}, "without auth.enabled"),
+    ({"tls": {"peers": "require"}}, "without tls.enabled"),
+    ({"tls": {"enabled": True, "peerSecretName": "a"}}, "without tls.peers"),
+    (OPEN | {"tls": {"enabled": True}}, "tls.enabled needs tls.peers"),
+    ({"auth": {}}, "would change on every run"),
+    ({"auth": {}, "service": {"type": "LoadBalancer"}}, "would change on every run"),
+    ({"auth": {"enabled": False}}, "remove auth.enabled"),
+    ({"auth": {"enabled": True, "secretName": "a"}}, "remove auth.enabled"),
+    # What YAML makes of `off` without quotes.
+    ({"auth": {}, "config": {"auth": False}}, "in quotes"),
+    ({"config": {"auth": "auto"}}, "config.auth can only be"),
+    ({"config": {"auth": "off"}}, "auth.secretName has no effect"),
+    (OPEN | {"config": {"auth": "off", "auth_jwt_audience": "a"}}, "auth_jwt_audience has no effect"),
+    ({"config": {"auth_token_file": "/a"}}, "use auth.secretName"),
+    ({"extraEnv": [{"name": "WEIR_AUTH", "value": "off"}]}, "already sets WEIR_AUTH"),
     ({"config": {"maxBodyBytes": 1}}, "such as max_body_bytes"),
-    ({"config": {"cors_allow_origin": []}}, "would allow every origin"),
     ({"config": {"tls_cert": "/a"}}, "use the values under tls"),
     ({"config": {"data_dir": "/tmp"}}, "already sets WEIR_DATA_DIR"),
     ({"podLabels": {"app.kubernetes.io/name": "a"}}, "selects the pods"),
@@ -105,7 +117,6 @@ BAD_VALUES = [
     ({"backup": {"url": "s3://a/b/"}, "config": {"tier_url": "s3://a/b"}}, "must differ"),
     ({"objectStorage": {"env": {"region": "a"}}}, "region"),
     ({"serviceMonitor": {"enabled": True}}, "networkPolicy.adminFrom"),
-    (SECURE | MONITORED, "tokenSecretName is required"),
     (MONITORED | {"tls": {"enabled": True, "secretName": "a"}}, "tlsConfig is required"),
 ]
 
@@ -114,7 +125,9 @@ def worlds(chart, image):
     return {
         "chart-cluster": helm.render(chart, {}, image),
         "chart-points": helm.render(chart, {"backup": {"url": "s3://a/b", "every": "1m"}}, image),
-        "chart-logins": helm.render(chart, SECURE, image),
+        "chart-tls": helm.render(chart, SECURE, image),
+        "chart-https": helm.render(chart, {"tls": {"enabled": True}}, image),
+        "chart-open": helm.render(chart, OPEN | MONITORED | BACKED_UP | {"service": {"type": "NodePort"}}, image),
         "chart-single": helm.render(chart, MONITORED | {"replicas": 1}, image, release="true", namespace="123"),
         "chart-custom": helm.render(chart, CUSTOM, image, release=LONGEST_RELEASE),
     }
@@ -122,8 +135,8 @@ def worlds(chart, image):
 
 def broken(chart, worlds):
     """A sentence for each thing that is wrong."""
-    helm.run(["lint", "--strict", "--kube-version", "1.30.0", chart], helm.with_image(SECURE))
-    for overlay in ("cluster", "logins"):
+    helm.run(["lint", "--strict", "--kube-version", "1.30.0", chart], helm.with_required(SECURE))
+    for overlay in ("cluster", "tls"):
         yield from differences(
             f"overlay {overlay}", essentials(worlds[f"chart-{overlay}"]), essentials(worlds[overlay])
         )
@@ -132,8 +145,11 @@ def broken(chart, worlds):
     yield from broken_backups(worlds["chart-custom"], worlds["chart-cluster"])
     yield from broken_points(worlds["chart-points"])
     yield from unsafe_upgrades(chart, worlds["chart-cluster"])
-    yield from misjudged_readiness(chart, worlds["chart-cluster"])
-    yield from misjudged_versions(chart)
+    yield from misplaced_tokens(worlds)
+    yield from needless_certificates(
+        worlds["chart-https"], helm.render(chart, {"tls": {"enabled": True, "secretName": "a"}})
+    )
+    yield from wrong_notes(chart)
     yield from accepted_mistakes(chart)
 
 
@@ -238,6 +254,37 @@ def broken_points(world):
         yield from differences(f"points: {what}", actual, expected)
 
 
+def misplaced_tokens(worlds: dict[str, World]) -> Iterator[str]:
+    def scrapes_with(name: str) -> str | None:
+        (endpoint,) = worlds[name].all("ServiceMonitor")[0]["spec"]["endpoints"]
+        return endpoint.get("authorization", {}).get("credentials", {}).get("name")
+
+    def backs_up_with(name: str) -> str | None:
+        return secret_of(worlds[name].backup["spec"], "/etc/weir/logins/token")
+
+    for what, actual, expected in [
+        ("scrapes", scrapes_with("chart-single"), "weir-logins"),
+        ("scrapes with tokenSecretName", scrapes_with("chart-tls"), "weir-metrics"),
+        ("scrapes without authentication", scrapes_with("chart-open"), None),
+        ("backups", backs_up_with("chart-points"), "weir-logins"),
+        ("backups without authentication", backs_up_with("chart-open"), None),
+    ]:
+        yield from differences(f"the token of {what}", actual, expected)
+
+
+def needless_certificates(issued: World, own: World) -> Iterator[str]:
+    """The operator's token protects the peer port. Commands refuse a WEIR_CA without a certificate."""
+    (trust,) = (volume["projected"]["sources"] for volume in issued.pod["volumes"] if volume["name"] == "trust")
+    for what, actual, expected in [
+        ("issued", [item["metadata"]["name"] for item in issued.all("Certificate")], ["weir-ca", "weir"]),
+        ("settings for peers", [key for key in issued.environment(0) if "PEER_TLS" in key], []),
+        ("the CA for commands", trust[0]["secret"]["name"], "weir-tls"),
+        ("issued besides the user's", own.all("Certificate") + own.all("Issuer"), []),
+        ("the CA of the user's", own.environment(0).get("WEIR_CA"), None),
+    ]:
+        yield from differences(f"certificates: {what}", actual, expected)
+
+
 def copy_as(chart, target, **fields):
     """A copy of the chart with other fields in Chart.yaml."""
     shutil.copytree(chart, target)
@@ -251,47 +298,30 @@ def unsafe_upgrades(chart, installed):
         parent = Path(directory)
         (parent / "Chart.yaml").write_text("apiVersion: v2\nname: parent\nversion: 1.0.0\n")
         copy_as(chart, parent / "charts/weir", version="9.0.0+build")
-        upgraded = helm.render(parent, {"global": {"a": 1}, "weir": helm.with_image({"enabled": True, "replicas": 5})})
+        upgraded = helm.render(
+            parent, {"global": {"a": 1}, "weir": helm.with_required({"enabled": True, "replicas": 5})}
+        )
     yield from differences("upgrade", upgraded.workload["spec"], installed.workload["spec"] | {"replicas": 5})
     released = {"app.kubernetes.io/name": "weir", "app.kubernetes.io/instance": "weir"}
     yield from differences("immutable selector", installed.workload["spec"]["selector"], {"matchLabels": released})
 
 
-def misjudged_readiness(chart, installed):
-    """`helm template` looks nothing up, so a copy of the chart takes the live StatefulSet from its values."""
-    lookup = 'lookup "apps/v1" "StatefulSet" .Release.Namespace (include "weir.name" .)'
-    with tempfile.TemporaryDirectory() as directory:
-        copy = copy_as(chart, Path(directory) / "weir")
-        checks = copy / "templates/_checks.tpl"
-        checks.write_text(checks.read_text().replace(lookup, ".Values.global.live"))
-        for version, status, values, expected in [
-            ("1.37.0", {"readyReplicas": 2}, {}, "accepted"),
-            ("1.37.0", {"readyReplicas": 1}, {}, "only 1 of 3 pods are ready"),
-            ("1.36.0", {"readyReplicas": 1}, {}, "accepted"),
-            ("1.37.0", {"readyReplicas": 1}, {"allowUnreadyPods": True}, "accepted"),
-            ("1.37.0", {"readyReplicas": 1}, {"replicas": 0}, "accepted"),
-            ("1.37.0", {"readyReplicas": 1, "updateRevision": "broken"}, {}, "accepted"),
-            ("1.37.0", {}, {}, "accepted"),
-        ]:
-            live = installed.workload | {"status": {"currentRevision": "a", "updateRevision": "a"} | status}
-            arguments = ["template", "weir", copy, "--namespace", "weir", "--kube-version", version]
-            try:
-                helm.run(arguments, helm.with_image(values | {"global": {"live": live}}))
-                outcome = "accepted"
-            except helm.Refused as error:
-                outcome = str(error)
-            if expected not in outcome:
-                yield f"an upgrade on {version} of {status} with {values}: {outcome!r} instead of {expected!r}"
-
-
-def misjudged_versions(chart):
+def wrong_notes(chart):
     """`helm template` prints no notes, so a copy of the chart includes them in a manifest."""
     with tempfile.TemporaryDirectory() as directory:
         copy = copy_as(chart, Path(directory) / "weir")
         (copy / "templates/notes.yaml").write_text('notes: {{ include "weir/templates/NOTES.txt" . | toJson }}')
         for version, warns in [("1.34.9", False), ("1.35.0", True), ("1.35.3-gke.1", True), ("1.35.4-gke.1", False)]:
-            output = helm.run(["template", copy, "--kube-version", version], helm.with_image({}))
+            output = helm.run(["template", copy, "--kube-version", version], helm.with_required({}))
             yield from differences(f"the warning on {version}", "does not replace a broken pod" in output, warns)
+        for values, text in [
+            ({}, "get secret weir-logins"),
+            (OPEN, "everyone who reaches the Service"),
+            (MONITORED, "Prometheus has that token too"),
+            ({"config": {"restore_from": "s3://a/b"}}, "cluster promote"),
+        ]:
+            if text not in helm.run(["template", copy], helm.with_required(values)):
+                yield f"the notes for {values} lack '{text}'"
 
 
 def accepted_mistakes(chart):

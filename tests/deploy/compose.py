@@ -1,4 +1,4 @@
-"""Starts the three nodes of the compose file, kills one, and brings it back at another address."""
+"""Starts the three nodes of the compose file, kills one, and brings it back at another address. Then runs callers.py."""
 
 import http.client
 import json
@@ -11,6 +11,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
 from weir_kit import Failure, announce_fault, wait_until
 
+import callers
 from rules import FLUSH_SECONDS, HAND_OVER_SECONDS, seconds
 from sandbox import Container, Sandbox, Unavailable, parser, run
 
@@ -111,7 +112,9 @@ def main():
         print(f"deploy: SKIPPED: {error}")
         return
     run_compose(sandbox, options.root)
-    print("deploy: passed: three nodes of the compose file")
+    callers.check_image(sandbox, options.root)
+    callers.check_chart(sandbox, options.root)
+    print("deploy: passed: three nodes of the compose file, the image, and the chart's pods")
     # tests/kit/rust/program.rs looks for false alarms there.
     logs = [log.read_text() for log in sandbox.logs.iterdir()]
     announce_fault()

@@ -89,6 +89,8 @@ def broken_final(parts):
     facts = image("\n".join(f"{instruction} {value}" for instruction, value in final), "")
     if not re.fullmatch(r"[1-9]\d*:[1-9]\d*", facts.user):
         yield f"USER {facts.user or 'is missing'}: it should be a number other than 0, with a group"
+    if "WEIR_AUTH" in facts.environment:
+        yield "the image sets WEIR_AUTH, which is its user's choice"
     copied = [value.split()[-1] for instruction, value in final if instruction == "COPY"]
     if len(facts.entrypoint) != 1 or facts.entrypoint[0] not in copied:
         yield f"ENTRYPOINT {facts.entrypoint} is not the program alone, or is copied nowhere"

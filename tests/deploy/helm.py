@@ -12,10 +12,10 @@ from world import World
 PROMETHEUS = [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}]
 MONITORED = {"serviceMonitor": {"enabled": True}, "networkPolicy": {"adminFrom": PROMETHEUS}}
 SECURE = MONITORED | {
-    "tls": {"enabled": True},
-    "auth": {"enabled": True, "secretName": "weir-logins"},
+    "tls": {"enabled": True, "peers": "require"},
     "serviceMonitor": {"enabled": True, "tokenSecretName": "weir-metrics"},
 }
+OPEN = {"auth": {}, "config": {"auth": "off"}}
 BACKED_UP = {
     "backup": {"url": "s3://acme/backups", "keep": 3},
     "objectStorage": {"secretName": "bucket-keys", "env": {"AWS_REGION": "eu-west-1"}},
@@ -36,15 +36,17 @@ def run(arguments, values):
     return done.stdout
 
 
-def with_image(values):
-    return {"image": {"repository": "weir"}} | values
+def with_required(values):
+    """Adds the values without which the chart cannot be rendered."""
+    return {"image": {"repository": "weir"}, "auth": {"secretName": "weir-logins"}} | values
 
 
 def render(chart, values, image=None, release="weir", namespace="weir"):
     # The oldest supported version, spelled as vendors do.
     arguments = ["template", release, chart, "--namespace", namespace, "--kube-version", "1.30.4-gke.1"]
-    objects = kubectl.parse(run(arguments, with_image(values)))
+    objects = kubectl.parse(run(arguments, with_required(values)))
     world = World(objects, image, [], values.get("networkPolicy", {}).get("adminFrom", []))
+    world.is_open = values.get("config", {}).get("auth") == "off"
     if certificate := world.named("Certificate", world.name):
         world.certified = certificate["spec"]["dnsNames"]
     return world

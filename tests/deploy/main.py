@@ -10,6 +10,7 @@ import json
 import os
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import kubernetes_validate
@@ -20,9 +21,10 @@ import kubectl
 import monitoring
 import mutations
 import rules  # noqa: F401 (they register themselves)
+import upgrades
 from world import RULES, World, broken
 
-OVERLAYS = {"dev": 1, "cluster": 3, "tls": 3, "logins": 3}
+OVERLAYS = {"dev": 1, "cluster": 3, "tls": 3}
 # Variables for commands in a pod, which are no keys of the configuration.
 FOR_COMMANDS = {"WEIR_ADMIN_URL", "WEIR_CA", "WEIR_TOKEN_FILE"}
 # From the first with everything that the manifests use (preStop's sleep) to the newest that the validator knows.
@@ -61,6 +63,8 @@ def run(root, work, weir):
         worlds[name] = World(kubectl.parse(text), image, certified)
         if worlds[name].replicas != replicas:
             failures.append(f"{name}: it has {worlds[name].replicas} nodes instead of {replicas}")
+    for name in ("cluster", "tls"):
+        worlds[f"{name}-open"] = World(opened(deploy, name), image, certified, is_open=True)
     worlds |= chart.worlds(deploy / "chart", image)
     for name, world in worlds.items():
         failures += [f"{name}: {sentence}" for sentence in validate(world)]
@@ -68,6 +72,7 @@ def run(root, work, weir):
         if weir:
             failures += [f"{name}: {sentence}" for sentence in refused(world, weir)]
     failures += [f"chart: {sentence}" for sentence in chart.broken(deploy / "chart", worlds)]
+    failures += [f"chart: {sentence}" for sentence in upgrades.broken(deploy / "chart", worlds)]
     if failures:
         return failures
     failures = unnoticed(worlds["cluster"])
@@ -82,6 +87,15 @@ def run(root, work, weir):
             f"{'accepted by the program' if weir else 'the program itself was not asked'}"
         )
     return failures
+
+
+def opened(deploy: Path, overlay: str) -> list[dict]:
+    """The objects of a user's overlay that turns authentication off."""
+    with tempfile.TemporaryDirectory() as directory:
+        parts = {"resources": deploy / "overlays" / overlay, "components": deploy / "components/open"}
+        paths = {key: [os.path.relpath(path, Path(directory).resolve())] for key, path in parts.items()}
+        Path(directory, "kustomization.yaml").write_text(json.dumps(paths))
+        return kubectl.parse(kubectl.render(directory))
 
 
 def check_dockerfile(root, text, workspace, work):

@@ -16,6 +16,7 @@ fn manifests_are_consistent() {
 #[test]
 fn compose_file_starts_working_cluster() {
     require(&["docker-compose"]);
+    require(&["helm"]);
     let output = check("compose.py");
     if output.contains("SKIPPED") {
         announce(output.trim());

@@ -64,6 +64,16 @@ MANIFESTS = [
         "empty_nodes_find_all_pods",
         lambda w: put(config(w), "WEIR_DISCOVER", "weir:4436"),
     ),
+    (
+        "open without being asked",
+        "authentication_is_on_unless_the_user_turns_it_off",
+        lambda w: put(config(w), "WEIR_AUTH", "off"),
+    ),
+    (
+        "a token that is not mounted",
+        "authentication_is_on_unless_the_user_turns_it_off",
+        lambda w: w.pod.pop("volumes"),
+    ),
     ("anti-affinity to others", "nodes_are_apart", lambda w: put(anti_affinity_labels(w), APP, "wier")),
     (
         "the admin port offered to clients",
@@ -212,6 +222,7 @@ DOCKERFILE = [
     ("a program that is elsewhere", 'ENTRYPOINT ["/usr/local/bin/weir"]', 'ENTRYPOINT ["/weir"]', "ENTRYPOINT"),
     ("a volume that root owns", "--chown=65532:65532 ", "", "does not belong"),
     ("data beside the volume", "WEIR_DATA_DIR=/var/lib/weir", "WEIR_DATA_DIR=/data", "WEIR_DATA_DIR"),
+    ("an open image", "ENV WEIR_DATA_DIR", "ENV WEIR_AUTH=off WEIR_DATA_DIR", "WEIR_AUTH"),
     ("a build without the lock file", "--locked ", "", "--locked"),
     ("an old compiler", "rust:1.95-", "rust:1.80-", "needs 1."),
     ("a command in the last stage", 'CMD ["serve"]', 'RUN true\nCMD ["serve"]', "no shell"),

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from world import ZONE, World, rule
+from world import ZONE, World, rule, secret_of
 
 # What the program needs after WEIR_DRAIN_TIMEOUT: to flush (src/docs/cluster.md, "Shut down"), and to hand over.
 FLUSH_SECONDS = 10
@@ -59,6 +59,19 @@ def empty_nodes_find_all_pods(world: World) -> Iterator[str]:
     discover = world.environment(0).get("WEIR_DISCOVER")
     if world.replicas > 1 and discover != f"{name}:{world.ports['peers']}":
         yield f"WEIR_DISCOVER is {discover}, and should be the headless service {name} with the peers' port"
+
+
+@rule
+def authentication_is_on_unless_the_user_turns_it_off(world: World) -> Iterator[str]:
+    settings = world.environment(0)
+    wanted, token_file = "off" if world.is_open else "on", settings.get("WEIR_AUTH_TOKEN_FILE", "")
+    if settings.get("WEIR_AUTH") != wanted:
+        yield f"WEIR_AUTH is {settings.get('WEIR_AUTH')} instead of {wanted}"
+    if world.is_open:
+        if token_file or secret_of(world.pod, "/etc/weir/logins/token"):
+            yield "authentication is off, but the pods need a token"
+    elif not secret_of(world.pod, token_file):
+        yield f"WEIR_AUTH_TOKEN_FILE is '{token_file}', which is in no Secret"
 
 
 @rule

@@ -15,6 +15,8 @@ class World:
     certified: list
     # The NetworkPolicy peers that the user admits to the admin port.
     admitted: list = field(default_factory=list)
+    # Whether the user has turned authentication off.
+    is_open: bool = False
 
     def all(self, kind):
         return [item for item in self.objects if item["kind"] == kind]
@@ -80,6 +82,13 @@ class World:
         """The variables of one pod, as the kubelet would set them. A zone stands in for the machine's label."""
         pod = {"name": f"{self.name}-{ordinal}", "namespace": self.namespace, "labels": {ZONE: f"zone-{ordinal}"}}
         return self.shared_environment | variables(self.container, pod)
+
+
+def secret_of(pod: dict, path: str) -> str | None:
+    """The Secret from which a pod's container gets this file."""
+    mounts = {mount["mountPath"]: mount["name"] for mount in pod["containers"][0].get("volumeMounts") or []}
+    secrets = {volume["name"]: volume.get("secret", {}).get("secretName") for volume in pod.get("volumes") or []}
+    return secrets.get(mounts.get(path.rpartition("/")[0]))
 
 
 def variables(container, metadata):

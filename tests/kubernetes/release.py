@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -36,6 +37,14 @@ def check_out(commit: str | None = None) -> None:
         shutil.copytree(ROOT / "deploy", "deploy")
 
 
+def new_token() -> str:
+    """The application's token, for the streams at or below `chat`."""
+    token = page.blocks("Install")[1].run().strip()
+    # The manual promises that all nodes know a token after this time. Polling would hide a longer delay.
+    time.sleep(1)
+    return token
+
+
 class Release:
     def __init__(self, program: Path, old_program: Path | None) -> None:
         """Builds and pushes the image, as the first line of the block "Install" does with Docker."""
@@ -64,11 +73,13 @@ class Release:
     def install(self) -> None:
         self.remove()
         bash(self._install)
+        self.access.token = new_token()
         self._load = Load(self.access)
 
-    def install_with(self, values: Values) -> str:
+    def install_with(self, values: Values, has_auth: bool = True) -> str:
         """Call `remove` first. Returns Helm's notes."""
         notes = self.apply(values)
+        self.access.token = new_token() if has_auth else ""
         self._load = Load(self.access)
         return notes
 

@@ -38,12 +38,19 @@ def lose_everything(release: Release) -> None:
     kubectl("delete", "pvc", "--all")
 
 
+@contextmanager
+def promoting(release: Release) -> Iterator[None]:
+    expect(release.status()["is_copy"], "the restored cluster is no copy")
+    yield
+    expect(not release.status().get("is_copy"), "the promoted cluster is still a copy")
+
+
 def points() -> int:
     return kubectl("logs", "deployment/weir-backup").count("has a point of cluster")
 
 
 def backup(release: Release) -> None:
-    schedule, bring_back, restore = blocks("Backup and restore")
+    schedule, bring_back, restore, promote = blocks("Backup and restore")
     values = merged(
         schedule.values(), {"objectStorage": {"env": {"AWS_ENDPOINT_URL": f"http://{MINIO[0]}:{MINIO[1]}"}}}
     )
@@ -65,6 +72,8 @@ def backup(release: Release) -> None:
             bring_back.run({"PREFIX": "''", "TIME": "$(date -u +%FT%TZ)"})
         lose_everything(release)
         release.apply(restore.values())
+        with promoting(release):
+            promote.run()
         release.load.rewind(counts)
         with release.under_load("restored"):
             pass
@@ -84,6 +93,8 @@ def restore_pod(release: Release) -> None:
     images.push_busybox(*re.findall(r"image: (busybox\S*)", manifest.read_text()))
     restore.run({"BACKUP": "backup"})
     release.apply({"replicas": 3})
+    with promoting(release):
+        release.weir("cluster", "promote")
     release.load.rewind(counts)
     with release.under_load("restored"):
         pass

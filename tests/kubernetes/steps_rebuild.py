@@ -106,7 +106,7 @@ def fill(release: Release) -> None:
     binary = {"Content-Type": "application/octet-stream"}
     with closing(Client(release.access)) as client:
         for number in range(STREAMS):
-            client.request("PUT", f"/v1/stream/old/{number}", binary, os.urandom(STREAM_BYTES))
+            client.request("PUT", f"/v1/stream/chat/old/{number}", binary, os.urandom(STREAM_BYTES))
 
 
 @contextmanager

@@ -16,9 +16,13 @@ OLD_COMMIT = "6d426900"
 
 def install(release: Release) -> None:
     release.install()
-    with release.under_load("uninstall and install", OUTAGE):
+    generated = get("secret", "weir-logins")["data"]
+    with release.under_load("upgrade, rollback, uninstall and install", OUTAGE):
+        release.apply({})
+        release.helm("rollback", "--wait")
         release.uninstall()
         expect("http://weir.weir.svc:4437" in release.apply({}), "the notes lack the clients' address")
+    expect(get("secret", "weir-logins")["data"] == generated, "the operator's token has changed")
 
 
 def pod_security(release: Release) -> None:
@@ -53,7 +57,8 @@ def mistakes(release: Release) -> None:
             ("Expand the volumes", {"storage": {"size": "60Gi"}}),
             ("storage.className", {"storage": {"className": "ssd"}}),
             ("from 3 to 1", {"replicas": 1}),
-            ("from off to require", {"tls": {"enabled": True}}),
+            ('from "" to "require"', {"tls": {"enabled": True, "peers": "require"}}),
+            ("have different tokens", {"auth": {"secretName": "other"}}),
         ):
             with refused(message):
                 release.apply(values)
@@ -104,7 +109,9 @@ def move(release: Release) -> None:
         for number in range(3):
             volumes.rename_claim(f"data-weir-{number}", f"data-moved-weir-{number}")
         release.access.host = "moved-weir.weir.svc.cluster.local"
-        release.apply({})
+        with refused("but no Secret moved-weir-logins"):
+            release.apply({"auth": None})
+        release.apply({"auth": {"secretName": "weir-logins"}})
     release.forget()
 
 
@@ -120,11 +127,13 @@ def upgrade(release: Release) -> None:
     release.remove()
     check_out(OLD_COMMIT)
     images.push_weir(f"{repository}:{OLD_COMMIT}", Path("deploy/Dockerfile"), release.old_program)
-    release.install_with({"image": {"tag": OLD_COMMIT}})
+    release.install_with({"image": {"tag": OLD_COMMIT}}, has_auth=False)
     old_version = version()
     check_out()
     with release.under_load(f"from {OLD_COMMIT}"):
-        release.apply({"image": {"tag": None}})
+        with refused("runs without authentication"):
+            release.apply({"image": {"tag": None}})
+        release.apply({"image": {"tag": None}, "config": {"auth": "off"}})
     expect(
         runs(new_tag) and version() == old_version, "the upgrade should change the image, and not the cluster version"
     )

@@ -4,7 +4,6 @@ import base64
 import json
 import secrets
 import ssl
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -14,8 +13,8 @@ import yaml  # type: ignore[import-untyped]
 
 from client import Access, Client
 from load import OUTAGE, Load
-from page import Block, blocks
-from release import Release, merged
+from page import blocks
+from release import Release, merged, new_token
 from shell import bash, eventually, expect, get, kubectl, refused, run
 
 
@@ -42,19 +41,23 @@ def create_certificates() -> None:
 
 def tls(release: Release) -> None:
     # Until the first pods have restarted, a client that has switched finds none that it can use.
-    with release.under_load("accept", OUTAGE):
+    with release.under_load("https", OUTAGE):
         create_certificates()
         release.access.tls = trusting("ca.crt")
-        release.apply(merged(blocks("TLS")[3].values(), {"tls": {"peers": "accept"}}))
-    with release.under_load("use, require"):
-        for step in ("use", "require"):
-            release.apply({"tls": {"peers": step}})
+        release.apply(blocks("TLS")[3].values())
+    with release.under_load("peer certificates: accept, require"):
+        certificates = blocks("Peer certificates")[0].values()
+        release.apply(merged(certificates, {"tls": {"peers": "accept"}}))
+        release.apply(certificates)
     with refused(": 400 "):
         Client(replace(release.access, tls=None)).request("GET", release.load.streams[0].path)
     pem = ssl.get_server_certificate((release.access.host, release.access.port))
     run("openssl", "verify", "-CAfile", "ca.crt", "-verify_hostname", "weir.weir.svc", stdin=pem)
     with release.under_load("another CA"):
         change_ca(release)
+    with release.under_load("without peer certificates again"):
+        release.apply({"tls": {"peers": "accept"}})
+        release.apply({"tls": {"peers": None, "peerSecretName": None}})
 
 
 def change_ca(release: Release) -> None:
@@ -81,37 +84,42 @@ def change_ca(release: Release) -> None:
     expect(release.uids() == uids, "a pod has restarted")
 
 
-def new_token(create_token: Block) -> str:
-    token = create_token.run().strip()
-    # The manual promises that all nodes know a token after this time. Polling would hide a longer delay.
-    time.sleep(1)
-    return token
-
-
 def authentication(release: Release) -> None:
-    create_secret, values, create_token = blocks("Authentication")
+    """Begins with a release that has none."""
+    print_token, create_secret, named, off = blocks("Authentication")
+    release.remove()
+    release.install_with(off.values(), has_auth=False)
     with release.under_load("with anonymous access, then without"):
+        with refused("runs without authentication"):
+            release.apply({"config": {"auth": None}})
         create_secret.run()
-        release.apply(values.values() | {"config": {"auth_anonymous": "all:/"}})
-        release.access.token = new_token(create_token)
+        release.apply(named.values() | {"config": {"auth": None, "auth_anonymous": "all:/"}})
+        release.access.token = new_token()
         release.apply({"config": {"auth_anonymous": None}})
     with refused(": 401 "):
         Client(replace(release.access, token="")).request("GET", release.load.streams[0].path)
-    token = secrets.token_hex(32)
+    with release.under_load("another operator's token"):
+        rotate(release, token := secrets.token_hex(32))
+    expect(print_token.run() == token, "the manual's command does not print the operator's token")
+
+
+def rotate(release: Release, token: str) -> None:
     update_secret("weir-logins", {"token": token})
     for pod in release.pods().values():
         operator = Client(replace(release.access, host=pod["status"]["podIP"], port=4439, token=token))
         eventually(lambda: operator.request("GET", "/v1/cluster/nodes"), "the changed token")  # noqa: B023 (called at once)
-    scrape(release)
 
 
 def scrape(release: Release) -> None:
     """Without the Prometheus Operator, the values of "Monitoring" are only rendered. This does what they ask of it."""
+    with release.under_load("before the scrapes"):
+        pass
     values, create_token = blocks("Monitoring")
     create_token.run()
     # With `tls.secretName`, the chart also needs these.
     verify = {"serviceMonitor": {"tlsConfig": {"serverName": "weir.weir.svc"}}} if release.access.tls else {}
-    monitored = json.dumps(merged(merged(release.values, values.values()), verify))
+    named = {"auth": {"secretName": "weir-logins"}}
+    monitored = json.dumps(merged(merged(release.values, values.values()), verify | named))
     only = "--show-only=templates/service-monitor.yaml"
     monitor = yaml.safe_load(run("helm", "template", "weir", "deploy/chart", only, "-f", "-", stdin=monitored))["spec"]
     (endpoint,) = monitor["endpoints"]
@@ -132,14 +140,13 @@ def kustomize(release: Release) -> None:
     create_certificates()
     files = [f"--from-literal={key}={secret('weir-tls', key)}" for key in ("ca.crt", "tls.crt", "tls.key")]
     kubectl("create", "secret", "generic", "weir-peer-tls", *files)
-    create_secret, _, create_token = blocks("Authentication")
-    create_secret.run()
+    blocks("Authentication")[1].run()
     image = {"name": "weir", "newName": release.values["image"]["repository"]}
     Path("overlay").mkdir(exist_ok=True)
-    overlay = {"resources": ["../deploy/overlays/logins"], "images": [image]}
+    overlay = {"resources": ["../deploy/overlays/tls"], "images": [image]}
     Path("overlay/kustomization.yaml").write_text(json.dumps(overlay))
     kubectl("apply", "-k", "overlay")
     release.settle()
-    with Load(Access(tls=trusting("ca.crt"), token=new_token(create_token))).running("a pod is deleted"):
+    with Load(Access(tls=trusting("ca.crt"), token=new_token())).running("a pod is deleted"):
         kubectl("delete", "pod", "weir-1")
         release.settle()

@@ -63,8 +63,15 @@ echo "The error about an unwritable folder names the image's user"
 mkdir folder
 prints 'user 65532' podman run --rm --timeout 60 --volume /step/folder:/var/lib/weir "$image"
 
+echo "The image refuses callers at a published port until it is told whom to serve"
+podman run --detach --name plain --publish 127.0.0.1:4437:4437 --publish 127.0.0.1:4439:4439 "$image"
+eventually is_ready 4437
+prints 403 create_stream 4437
+podman rm --force --volumes plain
+
 echo "Published ports reach the nodes of weir dev"
-podman run --detach --name dev --publish 127.0.0.1:4437:4437 --publish 127.0.0.1:4457:4457 "$image" dev --nodes 3
+podman run --detach --name dev --publish 127.0.0.1:4437:4437 --publish 127.0.0.1:4457:4457 \
+    --env WEIR_AUTH=off "$image" dev --nodes 3
 eventually create_stream 4437
 eventually has_stream 4457
 podman rm --force --volumes dev

@@ -62,6 +62,14 @@ find /var/lib/weir -mindepth 1 -delete
 weir cluster restore /tmp/backup --data-dir /var/lib/weir
 systemctl start weir
 eventually has_stream 4437
+prints "has taken its original's place" weir cluster promote
+
+echo "The command in the configuration creates a token that the service can read"
+sed -n 's/^# *\(openssl .*\)sudo /\1/p' $config | sh
+sed -i 's/^#auth_token_file/auth_token_file/' $config
+systemctl restart weir
+prints 401 create_stream 4437
+prints greeting weir stream list --token-file /etc/weir/token
 
 echo "Installing again does not restart it"
 pid=$(main_pid)

@@ -41,6 +41,14 @@ def check_service(prefix, unit, config, data):
     service.check_start_report([prefix / "bin" / program, *arguments], data)
 
 
+def check_cluster_needs_token(weir: Path, config: Path) -> None:
+    """The configuration's example of a cluster has the token, and a node that lacks it says so."""
+    text, count = re.subn(r"^auth_token_file = .*", "", config.read_text(), flags=re.MULTILINE)
+    assert count == 1, text
+    config.write_text(text)
+    assert "auth_token_file" in run(weir, "serve", "--config", config, "--data-dir", config.parent / "unused", code=2)
+
+
 def check_archive(out, work):
     [archive] = out.glob("*.tar.gz")
     run("tar", "-C", work, "-xf", archive)
@@ -51,6 +59,7 @@ def check_archive(out, work):
     cluster = work / "cluster.toml"
     cluster.write_text(re.sub(r"^#(?=\w)", "", (documents / "weir.toml").read_text(), flags=re.MULTILINE))
     assert "node-3.example" in run(prefix / "bin/weir", "config", "--config", cluster)
+    check_cluster_needs_token(prefix / "bin/weir", cluster)
     service.check(prefix / "bin/weir", work)
 
 

@@ -1,6 +1,7 @@
 {{/* The pod that takes backups, for a CronJob or a Deployment. */}}
 {{- define "weir.backupPod" -}}
 {{- $name := include "weir.name" . }}
+{{- $logins := include "weir.loginsSecret" . }}
 {{- $backup := .Values.backup -}}
 metadata:
   labels:
@@ -37,7 +38,7 @@ spec:
         - {name: WEIR_TLS_CERT, value: /etc/weir/tls/tls.crt}
         - {name: WEIR_TLS_KEY, value: /etc/weir/tls/tls.key}
         {{- end }}
-        {{- if .Values.auth.enabled }}
+        {{- if $logins }}
         - {name: WEIR_TOKEN_FILE, value: /etc/weir/logins/token}
         {{- end }}
         {{- with include "weir.bucketEnvironment" . }}
@@ -64,7 +65,7 @@ spec:
         {{- if .Values.tls.enabled }}
         - {name: tls, mountPath: /etc/weir/tls, readOnly: true}
         {{- end }}
-        {{- if .Values.auth.enabled }}
+        {{- if $logins }}
         - {name: logins, mountPath: /etc/weir/logins, readOnly: true}
         {{- end }}
         {{- with .Values.extraVolumeMounts }}
@@ -80,9 +81,9 @@ spec:
         secretName: {{ include "weir.tlsSecret" . | quote }}
         items: [{key: tls.crt, path: tls.crt}]
     {{- end }}
-    {{- if .Values.auth.enabled }}
+    {{- if $logins }}
     - name: logins
-      secret: {secretName: {{ .Values.auth.secretName | quote }}, defaultMode: 0440}
+      secret: {secretName: {{ quote $logins }}, defaultMode: 0440}
     {{- end }}
     {{- with .Values.extraVolumes }}
     {{- toYaml . | nindent 4 }}

@@ -27,15 +27,25 @@
     {{- fail (printf "podLabels must not set %s, which selects the pods" $label) }}
   {{- end }}
 {{- end }}
-{{- if and .Values.auth.enabled (not .Values.auth.secretName) }}
-  {{- fail "auth.enabled needs auth.secretName: a Secret with the operator's token under the key \"token\"" }}
+{{- if kindIs "bool" .Values.auth.enabled }}
+  {{- fail "remove auth.enabled: authentication is on unless you set config.auth to \"off\". If this release has tls.enabled, also set tls.peers to require, which keeps its peer certificates" }}
 {{- end }}
-{{- if and .Values.auth.secretName (not .Values.auth.enabled) }}
-  {{- fail "auth.secretName has no effect without auth.enabled: everyone could read and write" }}
+{{- $auth := (.Values.config).auth }}
+{{- if not (or (kindIs "invalid" $auth) (eq (toString $auth) "off")) }}
+  {{- fail "config.auth can only be \"off\", in quotes: authentication is on without it" }}
+{{- end }}
+{{- if and $auth .Values.auth.secretName }}
+  {{- fail "auth.secretName has no effect while config.auth is off: everyone could read and write" }}
 {{- end }}
 {{- with .Values.tls }}
-  {{- if and (or .secretName .peerSecretName .dnsNames) (not .enabled) }}
-    {{- fail "certificates have no effect without tls.enabled: nothing would be encrypted" }}
+  {{- if and (or .secretName .peers .dnsNames) (not .enabled) }}
+    {{- fail "tls.secretName, tls.dnsNames and tls.peers have no effect without tls.enabled" }}
+  {{- end }}
+  {{- if and .peerSecretName (not .peers) }}
+    {{- fail "tls.peerSecretName has no effect without tls.peers: set that to require" }}
+  {{- end }}
+  {{- if and .enabled $auth (not .peers) }}
+    {{- fail "tls.enabled needs tls.peers while config.auth is off: without the operator's token, only certificates protect the peer port" }}
   {{- end }}
   {{- if and .secretName .dnsNames }}
     {{- fail "tls.dnsNames has no effect with tls.secretName: put the names into your certificate" }}
@@ -44,9 +54,6 @@
 {{- if .Values.serviceMonitor.enabled }}
   {{- if and .Values.networkPolicy.enabled (not .Values.networkPolicy.adminFrom) }}
     {{- fail "serviceMonitor needs networkPolicy.adminFrom to select Prometheus, or the NetworkPolicy blocks every scrape" }}
-  {{- end }}
-  {{- if and .Values.auth.enabled (not .Values.serviceMonitor.tokenSecretName) }}
-    {{- fail "serviceMonitor.tokenSecretName is required with auth.enabled: /metrics needs a token" }}
   {{- end }}
   {{- if and .Values.tls.secretName (not .Values.serviceMonitor.tlsConfig) }}
     {{- fail "serviceMonitor.tlsConfig is required with tls.secretName: set serverName to a name in your certificate, and ca unless the CA is public" }}
@@ -67,7 +74,7 @@
 {{- define "weir.checkConfig" -}}
 {{- $reserved := dict
   "^(tls_(cert|key)|peer_tls(_cert|_key|_ca)?)$" "use the values under tls"
-  "^auth(_token_file)?$" "use the values under auth"
+  "^auth_token_file$" "use auth.secretName"
   "^drain_timeout$" "use drainSeconds"
   "^tls_client_ca$" "the kubelet's probes have no client certificate"
 }}
@@ -80,11 +87,8 @@
       {{- fail (printf "config.%s cannot be set: %s" $key $advice) }}
     {{- end }}
   {{- end }}
-  {{- if and (eq $key "cors_allow_origin") (kindIs "slice" $value) (not (join "" $value | trim)) }}
-    {{- fail "config.cors_allow_origin is an empty list, which would allow every origin: name your origins, or remove the key" }}
-  {{- end }}
-  {{- if and $value (hasPrefix "auth_" $key) (not $.Values.auth.enabled) }}
-    {{- fail (printf "config.%s has no effect without auth.enabled: everyone could read and write" $key) }}
+  {{- if and $value (hasPrefix "auth_" $key) $.Values.config.auth }}
+    {{- fail (printf "config.%s has no effect while config.auth is off: everyone could read and write" $key) }}
   {{- end }}
 {{- end }}
 {{- $seen := list }}
@@ -131,15 +135,54 @@
     {{- fail (printf "only %d of %d pods are ready, so restarts would cost the cluster its majority: repair the others first, or add --set allowUnreadyPods=true if this change is the repair" $ready $running) }}
   {{- end }}
 
-  {{- $from := "off" }}
+  {{- $from := "" }}
   {{- range (first .spec.template.spec.containers).env }}
     {{- if eq .name "WEIR_PEER_TLS" }}{{ $from = .value }}{{ end }}
   {{- end }}
-  {{- $to := $.Values.tls.enabled | ternary $.Values.tls.peers "off" }}
-  {{- $steps := dict "off" 0 "accept" 1 "use" 2 "require" 3 }}
-  {{- $distance := sub (get $steps $to) (get $steps $from) }}
-  {{- if and $wanted (gt $running 1) (or (gt $distance 1) (lt $distance -1)) }}
-    {{- fail (printf "tls.peers cannot go from %s to %s: old and new pods could not connect. Take one step per upgrade: off (tls.enabled=false), accept, use, require" $from $to) }}
+  {{- $to := $.Values.tls.peers | default "" }}
+  {{- $both := list $from $to }}
+  {{- if and $wanted (gt $running 1) (has "" $both) (has "require" $both) }}
+    {{- fail (printf "tls.peers cannot go from %q to %q: old and new pods could not connect. Leave it at %q, or upgrade to \"accept\" first" $from $to $from) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Refuses to give a cluster a token that its operator has not chosen, or that its running pods do not have. */}}
+{{- define "weir.checkToken" -}}
+{{- $name := include "weir.name" . }}
+{{- with $wanted := include "weir.loginsSecret" . }}
+  {{- $live := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
+  {{- $mounted := "" }}
+  {{- range dig "spec" "template" "spec" "volumes" list $live }}
+    {{- if eq .name "logins" }}{{ $mounted = (.secret).secretName }}{{ end }}
+  {{- end }}
+
+  {{- if not $.Values.auth.secretName }}
+    {{- $choices := "set auth.secretName to a Secret with the operator's token under the key \"token\", or set config.auth to \"off\" to let everybody do everything. See \"Authentication\" in src/docs/kubernetes.md" }}
+    {{- /* Kubernetes returns a list even if it has no items. Without Kubernetes, Helm returns nothing. */}}
+    {{- $claims := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace "" }}
+    {{- if not $claims }}
+      {{- fail (printf "the chart is only being rendered, as by helm template or Argo CD, so a generated token would change on every run: %s" $choices) }}
+    {{- end }}
+    {{- if and $live (not $mounted) }}
+      {{- fail (printf "this release runs without authentication, and turning it on locks out clients that have no token: %s" $choices) }}
+    {{- end }}
+    {{- $exists := not (empty $live) }}
+    {{- range $claims.items }}
+      {{- if regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name }}{{ $exists = true }}{{ end }}
+    {{- end }}
+    {{- if and $exists (not (lookup "v1" "Secret" $.Release.Namespace $wanted)) }}
+      {{- fail (printf "this release has pods or volumes, but no Secret %s, and a new token could lock out their clients: %s" $wanted $choices) }}
+    {{- end }}
+  {{- end }}
+
+  {{- /* A running pod keeps the old token while the others learn the new one. A restarted pod has only the new one. */}}
+  {{- if and $mounted (ne $mounted $wanted) (gt (int $live.status.readyReplicas) 0) (int $.Values.replicas) }}
+    {{- $old := lookup "v1" "Secret" $.Release.Namespace $mounted }}
+    {{- $new := lookup "v1" "Secret" $.Release.Namespace $wanted }}
+    {{- if ne (dig "data" "token" "" $old | b64dec | trim) (dig "data" "token" "" $new | b64dec | trim) }}
+      {{- fail (printf "the Secrets %s and %s have different tokens, so old and new pods could not connect: to rotate the token, change it in %s, and keep that name in auth.secretName" $mounted $wanted $mounted) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 {{- end }}

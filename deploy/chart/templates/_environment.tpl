@@ -20,14 +20,19 @@ then keeps the settings that worked.
 {{- if .Values.tls.enabled }}
 - {name: WEIR_TLS_CERT, value: /etc/weir/tls/tls.crt}
 - {name: WEIR_TLS_KEY, value: /etc/weir/tls/tls.key}
-- {name: WEIR_PEER_TLS, value: {{ .Values.tls.peers }}}
+- {name: WEIR_ADMIN_URL, value: "https://localhost:4439"}
+{{- end }}
+{{- if include "weir.caSecret" . }}
+- {name: WEIR_CA, value: /etc/weir/trust}
+{{- end }}
+{{- with .Values.tls.peers }}
+- {name: WEIR_PEER_TLS, value: {{ . }}}
 - {name: WEIR_PEER_TLS_CERT, value: /etc/weir/peer-tls/tls.crt}
 - {name: WEIR_PEER_TLS_KEY, value: /etc/weir/peer-tls/tls.key}
 - {name: WEIR_PEER_TLS_CA, value: /etc/weir/trust}
-- {name: WEIR_ADMIN_URL, value: "https://localhost:4439"}
-- {name: WEIR_CA, value: /etc/weir/trust}
 {{- end }}
-{{- if .Values.auth.enabled }}
+{{- if include "weir.loginsSecret" . }}
+{{- /* Without this, an image.tag of 0.1.0 would ignore the token. */}}
 - {name: WEIR_AUTH, value: "on"}
 - {name: WEIR_AUTH_TOKEN_FILE, value: /etc/weir/logins/token}
 {{- end }}

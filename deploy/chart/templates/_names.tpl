@@ -29,12 +29,26 @@ labels:
   helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimAll "-._" }}
 {{- end }}
 
+{{/* The Secret with the operator's token. Empty if authentication is off. */}}
+{{- define "weir.loginsSecret" -}}
+{{- if ne (toString (.Values.config).auth) "off" -}}
+{{ .Values.auth.secretName | default (printf "%s-logins" (include "weir.name" .)) }}
+{{- end }}
+{{- end }}
+
 {{- define "weir.tlsSecret" -}}
 {{ .Values.tls.secretName | default (printf "%s-tls" (include "weir.name" .)) }}
 {{- end }}
 
 {{- define "weir.peerTlsSecret" -}}
 {{ .Values.tls.peerSecretName | default (printf "%s-peer-tls" (include "weir.name" .)) }}
+{{- end }}
+
+{{/* The Secret whose ca.crt the pods trust. Empty if none is sure to have one: the user's certificate may come from a public CA. */}}
+{{- define "weir.caSecret" -}}
+{{- if .Values.tls.peers }}{{ include "weir.peerTlsSecret" . }}
+{{- else if and .Values.tls.enabled (not .Values.tls.secretName) }}{{ include "weir.tlsSecret" . }}
+{{- end }}
 {{- end }}
 
 {{/* The volumes of a pod, each with the key of its values. */}}

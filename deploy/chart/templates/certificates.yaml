@@ -1,6 +1,7 @@
 {{- $name := include "weir.name" . }}
 {{- $tls := .Values.tls }}
-{{- if and $tls.enabled (not (and $tls.secretName $tls.peerSecretName)) -}}
+{{- $forPeers := and $tls.peers (not $tls.peerSecretName) }}
+{{- if and $tls.enabled (or $forPeers (not $tls.secretName)) -}}
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -30,7 +31,7 @@ metadata:
   {{- include "weir.metadata" . | nindent 2 }}
 spec:
   ca: {secretName: {{ $name }}-ca}
-{{- if not $tls.peerSecretName }}
+{{- if $forPeers }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate

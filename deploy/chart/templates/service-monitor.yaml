@@ -30,8 +30,8 @@ spec:
           secret: {name: {{ include "weir.tlsSecret" . }}, key: ca.crt}
         {{- end }}
       {{- end }}
-      {{- if .Values.auth.enabled }}
+      {{- with include "weir.loginsSecret" . }}
       authorization:
-        credentials: {name: {{ quote $monitor.tokenSecretName }}, key: token}
+        credentials: {name: {{ $monitor.tokenSecretName | default . | quote }}, key: token}
       {{- end }}
 {{- end }}

@@ -1,7 +1,10 @@
 {{- /* deploy/base/statefulset.yaml explains the fixed fields. tests/deploy keeps the two equal. */}}
 {{- include "weir.checkValues" . }}
 {{- include "weir.checkUpgrade" . }}
+{{- include "weir.checkToken" . }}
 {{- $name := include "weir.name" . }}
+{{- $logins := include "weir.loginsSecret" . }}
+{{- $ca := include "weir.caSecret" . }}
 {{- $selector := dict "matchLabels" (include "weir.selector" . | fromYaml) | toJson }}
 {{- $scheme := .Values.tls.enabled | ternary ", scheme: HTTPS" "" -}}
 apiVersion: apps/v1
@@ -98,35 +101,43 @@ spec:
             {{- end }}
             {{- if .Values.tls.enabled }}
             - {name: tls, mountPath: /etc/weir/tls, readOnly: true}
+            {{- end }}
+            {{- if .Values.tls.peers }}
             - {name: peer-tls, mountPath: /etc/weir/peer-tls, readOnly: true}
+            {{- end }}
+            {{- if $ca }}
             - {name: trust, mountPath: /etc/weir/trust, readOnly: true}
             {{- end }}
-            {{- if .Values.auth.enabled }}
+            {{- if $logins }}
             - {name: logins, mountPath: /etc/weir/logins, readOnly: true}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- if or .Values.tls.enabled .Values.auth.enabled .Values.extraVolumes }}
+      {{- if or .Values.tls.enabled $logins .Values.extraVolumes }}
       volumes:
         {{- if .Values.tls.enabled }}
         - name: tls
           secret: {secretName: {{ include "weir.tlsSecret" . | quote }}, defaultMode: 0440}
+        {{- end }}
+        {{- if .Values.tls.peers }}
         - name: peer-tls
           secret: {secretName: {{ include "weir.peerTlsSecret" . | quote }}, defaultMode: 0440}
+        {{- end }}
+        {{- if $ca }}
         - name: trust
           projected:
             defaultMode: 0440
             sources:
               - secret:
-                  name: {{ include "weir.peerTlsSecret" . | quote }}
+                  name: {{ quote $ca }}
                   optional: true
-                  items: [{key: ca.crt, path: weir-peer-tls.crt}]
+                  items: [{key: ca.crt, path: weir-ca.crt}]
               - configMap: {name: {{ $name }}-trust, optional: true}
         {{- end }}
-        {{- if .Values.auth.enabled }}
+        {{- if $logins }}
         - name: logins
-          secret: {secretName: {{ .Values.auth.secretName | quote }}, defaultMode: 0440}
+          secret: {secretName: {{ quote $logins }}, defaultMode: 0440}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

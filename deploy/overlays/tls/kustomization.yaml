@@ -11,7 +11,7 @@ configMapGenerator:
     literals:
       - WEIR_TLS_CERT=/etc/weir/tls/tls.crt
       - WEIR_TLS_KEY=/etc/weir/tls/tls.key
-      # A cluster that runs without encryption goes through accept and use first, with a whole roll-out for each.
+      # A cluster that runs without these certificates needs one whole roll-out with accept first.
       - WEIR_PEER_TLS=require
       - WEIR_PEER_TLS_CERT=/etc/weir/peer-tls/tls.crt
       - WEIR_PEER_TLS_KEY=/etc/weir/peer-tls/tls.key
@@ -32,29 +32,35 @@ patches:
       name: weir
     patch: |-
       - op: add
-        path: /spec/template/spec/volumes
+        path: /spec/template/spec/volumes/-
         value:
-          - name: tls
-            secret:
-              secretName: weir-tls
-              defaultMode: 0440
-          - name: peer-tls
-            secret:
-              secretName: weir-peer-tls
-              defaultMode: 0440
-          - name: trust
-            projected:
-              defaultMode: 0440
-              sources:
-                - secret:
-                    name: weir-peer-tls
-                    optional: true
-                    items:
-                      - key: ca.crt
-                        path: weir-peer-tls.crt
-                - configMap:
-                    name: weir-trust
-                    optional: true
+          name: tls
+          secret:
+            secretName: weir-tls
+            defaultMode: 0440
+      - op: add
+        path: /spec/template/spec/volumes/-
+        value:
+          name: peer-tls
+          secret:
+            secretName: weir-peer-tls
+            defaultMode: 0440
+      - op: add
+        path: /spec/template/spec/volumes/-
+        value:
+          name: trust
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret:
+                  name: weir-peer-tls
+                  optional: true
+                  items:
+                    - key: ca.crt
+                      path: weir-ca.crt
+              - configMap:
+                  name: weir-trust
+                  optional: true
       - op: add
         path: /spec/template/spec/containers/0/volumeMounts/-
         value:

@@ -1,13 +1,13 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-# Clients and operators need a token. The operator's own, which allows everything, is in the secret weir-logins.
+# Turns authentication off: everybody who reaches the pods may do everything.
 configMapGenerator:
   - name: weir
     behavior: merge
     literals:
-      - WEIR_AUTH=on
-      # Commands in a pod log in with it, too.
-      - WEIR_AUTH_TOKEN_FILE=/etc/weir/logins/token
+      - WEIR_AUTH=off
+      # Empty counts as not set.
+      - WEIR_AUTH_TOKEN_FILE=
 patches:
   - target:
       kind: StatefulSet
@@ -23,11 +23,8 @@ patches:
             containers:
               - name: weir
                 volumeMounts:
-                  - name: logins
-                    mountPath: /etc/weir/logins
-                    readOnly: true
+                  - mountPath: /etc/weir/logins
+                    $patch: delete
             volumes:
               - name: logins
-                secret:
-                  secretName: weir-logins
-                  defaultMode: 0440
+                $patch: delete
