@@ -41,6 +41,15 @@ test("the Python snippet writes and reads", async () => {
   assert.deepEqual(await stored("replies/2"), hello)
 })
 
+test("the shell commands send back the offsets and incarnations that they have got", async () => {
+  const commands = (page) => run(blocks(page, "sh").filter((block) => !block.includes("live=sse")).join("\n"), { WEIR_URL: node })
+  assert.match(await commands("reading.md"), /\[{"n":2},{"n":3}\].*\[{"n":1}\].*stream-snapshot-offset.*\[{"sum":6}\]/s)
+  await commands("forks.md")
+  assert.deepEqual(await stored("chats/2"), [{ question: "A colour?" }, { answer: "Blue" }])
+  assert.match(await commands("preconditions.md"), /204 No Content.*412 Precondition Failed/s)
+  assert.deepEqual(await stored("account"), [])
+})
+
 test("the snippets with other packages store what they get", async () => {
   await runModule(snippets("reference/clients.md", "js").join("\n"))
   assert.deepEqual(await stored("official"), hello.slice(0, 1))
