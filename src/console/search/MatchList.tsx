@@ -1,4 +1,5 @@
 import { ChevronRight, ChevronsLeft, Play, SearchX, Square } from "lucide-preact"
+import { isWholeOffset, parseOffset } from "../api/offset"
 import { formatBytes, formatCount } from "../lib/format"
 import { MessageList } from "../messages/MessageList"
 import { viewHref, type ViewerProps } from "../messages/view"
@@ -14,13 +15,14 @@ export function MatchList(props: ViewerProps) {
   const total = Math.max(stream.tail, position ?? 0) - stream.earliest
   const read = Math.max(0, (position ?? 0) - stream.earliest)
   const isActive = stage === "searching" || stage === "following"
+  const start = view.offset && isWholeOffset(view.offset) ? parseOffset(view.offset) : view.offset
   const go = (offset?: number) => location.assign(viewHref(stream, view, { offset: offset?.toString() }))
   return (
     <>
       <div class="bar spread">
         <small role="status">
           {formatCount(items.length)} {items.length === 1 ? "match" : "matches"}
-          {view.offset && view.offset !== "-1" && ` from offset ${view.offset}`}
+          {view.offset && view.offset !== "-1" && ` from offset ${start}`}
           {stage === "full" && ", and more"} · searched {formatBytes(read)} of {formatBytes(total)}
         </small>
         {isActive && (
