@@ -2,18 +2,22 @@
 
 import asyncio
 import inspect
+import os
 import queue
 import re
 import sys
+import tempfile
 import time
 import uuid
 from datetime import UTC, datetime
 from functools import partial
+from pathlib import Path
 from unittest import mock
 
 from gateway import Gateway
-from support import NODES, UNHURRIED, Case, new_name, weir
+from support import NODES, UNHURRIED, Case, collect, new_name, weir
 from weir_client import AsyncWeir, RestartError, Weir, WeirError
+from weir_kit import Node, running
 
 
 def all_pages(**options):
@@ -72,7 +76,7 @@ class Calls(Case):
 
     def test_pages_end_at_a_trim_and_notice_a_new_stream(self):
         first = weir.create(name := new_name(), messages=[0, 1], ttl_seconds=3600)
-        weir.append(name, [2, 3, 4], snapshot=True)
+        weir.append(name, [2, 3, 4], snapshot=True, expected_offset=first.offset)
         self.assertEqual([page.messages for page in weir.pages_backwards(name, size=2)], [[3, 4], [1, 2], [0]])
         self.assertEqual([page.messages for page in weir.pages_backwards(name, before=first.offset)], [[0, 1]])
         self.assert_fails("offset-mismatch", lambda: weir.trim(name, first.offset, expected_offset="-1"))
@@ -86,6 +90,49 @@ class Calls(Case):
         weir.delete(name)
         weir.create(name, messages=list(range(9)))
         self.assertRaises(RestartError, next, pages)
+
+    def test_offset_alone_keeps_a_reader_from_continuing_in_a_later_stream(self):
+        offset = weir.create(name := new_name(), messages=[1, 2]).offset
+        weir.delete(name)
+        weir.create(name, messages=[3, 4, 5], closed=True)
+        for read in [
+            lambda: weir.read(name, offset=offset),
+            lambda: collect(weir.follow(name, offset=offset)),
+            lambda: collect(weir.pages_backwards(name, before=offset)),
+        ]:
+            self.assertEqual(self.assert_fails("offset-gone", read).reason, "replaced")
+        reasons = []
+        self.assertEqual(collect(weir.follow(name, offset=offset, on_restart=reasons.append)), [3, 4, 5])
+        self.assertEqual(reasons, ["replaced"])
+
+    def test_snapshot_needs_the_offset_that_it_sums_up(self):
+        offset = weir.create(name := new_name(), messages=[1]).offset
+        weir.append(name, [2])
+        self.assertRaisesRegex(TypeError, "expected_offset", weir.append, name, [1], snapshot=True)
+        self.assert_fails("offset-mismatch", lambda: weir.append(name, [1], snapshot=True, expected_offset=offset))
+        weir.trim(name, offset)
+        error = self.assert_fails("offset-trimmed", lambda: weir.read(name, offset="snapshot"))
+        self.assertEqual(error.reason, "snapshot-trimmed")
+
+    def test_create_is_repeated_only_with_the_same_messages(self):
+        first = weir.create(name := new_name(), messages=[1])
+        self.assertEqual(weir.create(name, messages=[1]), first)
+        self.assert_fails("stream-exists", lambda: weir.create(name, messages=[2]))
+        with weir.writer(name, create={"messages": [2]}) as writer:
+            writer.append(3)
+        self.assertEqual(weir.read(name).messages, [1, 3])
+
+    def test_caller_that_a_node_without_authentication_refuses_does_not_try_again(self):
+        home = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        node = Node(Path(os.environ["WEIR"]), ["dev", "--storage", "memory"], home / "node.log")
+        self.enterContext(running([node]))
+        node.wait_until_ready()
+        client = self.enterContext(Weir(node.url))
+        strangers = {"not-local": {"X-Forwarded-For": "192.0.2.1"}, "cross-site": {"Origin": "https://other.example"}}
+        for type, headers in strangers.items():
+            for method in ["HEAD", "GET", "PUT"]:
+                with self.assertNoLogs("weir_client", "INFO"):
+                    self.assert_fails(type, partial(client.request, method, "/v1/stream/a", headers=headers))
 
     def test_stream_is_created_closed_and_read_in_pieces(self):
         end = datetime(2100, 1, 1, tzinfo=UTC)

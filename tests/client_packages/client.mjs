@@ -156,7 +156,7 @@ await describe("the client", () => {
   test("a follower says when to start again", async () => {
     const reason = (reason) => (error) => error instanceof RestartError && error.reason === reason
     const { name, offset, incarnation } = await created([1])
-    await weir.append(name, [{ total: 1 }], { snapshot: true })
+    await weir.append(name, [{ total: 1 }], { snapshot: true, expectedOffset: offset })
     const second = await weir.append(name, [2])
     await weir.append(name, [3], { close: true })
     assert.deepEqual(await collect(weir.follow(name, { offset: "snapshot" })), [{ total: 1 }, 2, 3])
@@ -178,6 +178,59 @@ await describe("the client", () => {
     await weir.create(name, { messages: ["new"], closed: true })
     assert.deepEqual(await rest, ["new"])
     assert.deepEqual(reasons, ["snapshot-trimmed", "replaced", "deleted"])
+  })
+
+  test("an offset alone keeps a reader from continuing in a later stream", async () => {
+    const { name, offset } = await created([1, 2])
+    await weir.delete(name)
+    await weir.create(name, { messages: [3, 4, 5], closed: true })
+    const refusal = { name: "RestartError", reason: "replaced", type: "offset-gone", status: 410 }
+    await assert.rejects(weir.read(name, { offset }), refusal)
+    await assert.rejects(collect(weir.follow(name, { offset })), refusal)
+    await assert.rejects(collect(weir.pagesBackwards(name, { before: offset })), refusal)
+    const reasons = []
+    assert.deepEqual(await collect(weir.follow(name, { offset, onRestart: (reason) => reasons.push(reason) })), [3, 4, 5])
+    assert.deepEqual(reasons, ["replaced"])
+  })
+
+  test("a snapshot needs the offset that it sums up", async () => {
+    const { name, offset } = await created([1])
+    await weir.append(name, [2])
+    await assert.rejects(weir.append(name, [{ total: 1 }], { snapshot: true }), { name: "TypeError", message: /expectedOffset/ })
+    await assert.rejects(weir.append(name, [{ total: 1 }], { snapshot: true, expectedOffset: offset }), { type: "offset-mismatch" })
+    assert.deepEqual(await stored(name), [1, 2])
+  })
+
+  test("a create with messages can be repeated, and only one of two with different messages succeeds", async () => {
+    const [repeated, raced] = [newName(), newName()]
+    await (await meeting("PUT", ["drop response"])).create(repeated, { messages: [1] })
+    await weir.withWriter(repeated, { create: { messages: [2] } }, (writer) => writer.append(3))
+    assert.deepEqual(await stored(repeated), [1, 3])
+    const create = (n) => weir.create(raced, { messages: [n] }).then(() => n, ({ type }) => type)
+    const outcomes = await Promise.all(range(2).map(create))
+    assert.deepEqual(outcomes.toSorted(), [...(await stored(raced)), "stream-exists"])
+  })
+
+  test("a writer that may only append can release its stream, but cannot close it", async () => {
+    const { name } = await created()
+    const client = (grant) => new Weir({ nodes, ...UNHURRIED, token: jwt(600, `read+${grant}:tests`) })
+    await client("append").withWriter(name, {}, (writer) => (writer.append(1), writer.release()))
+    await assert.rejects(client("append").withWriter(name, {}, () => {}), { type: "producer-forbidden" })
+    assert.equal((await weir.head(name)).closed, false)
+    await client("append+create").withWriter(name, {}, (writer) => writer.append(2))
+    assert.deepEqual(await collect(weir.follow(name)), [1, 2])
+  })
+
+  test("a caller that a node without authentication refuses does not try again", async () => {
+    for (const type of ["not-local", "cross-site"]) {
+      const refusal = { status: 403, headers: { "Content-Type": "application/problem+json", "Weir-Problem": type } }
+      const fetch = async (_, { method }) => new Response(method === "HEAD" ? null : JSON.stringify({ type: `urn:weir:problem:${type}` }), refusal)
+      const retries = []
+      const client = new Weir({ nodes, fetch, onRetry: (retry) => retries.push(retry) })
+      const calls = [client.head("a"), client.append("a", [1]), client.delete("a"), client.writer("a"), collect(client.follow("a", { waitForStream: true }))]
+      await Promise.all(calls.map((call) => assert.rejects(call, { type, status: 403, isOutcomeUnknown: false })))
+      assert.deepEqual(retries, [])
+    }
   })
 
   test("a writer's signal aborts on a close, and it stores nothing after a failure", async () => {

@@ -308,7 +308,7 @@ next(suspended := tokens())
     def test_follower_says_when_to_start_again(self):
         name = new_name()
         weir.create(name)
-        first = weir.append(name, [1], snapshot=True)
+        first = weir.append(name, [1], snapshot=True, expected_offset="-1")
         second = weir.append(name, [2])
         weir.append(name, [3], close=True)
         weir.request("POST", f"/v1/stream/{name}", headers={"Weir-Trim-Before": second.offset})

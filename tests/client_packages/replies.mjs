@@ -243,7 +243,13 @@ await describe("replies", () => {
   })
 
   test("a stop needs no right to create", async () => {
-    assert.equal((await stop(new Weir({ nodes, token: jwt(600, "read+append:tests") }), newName())).status, 204)
+    const client = (grant) => new Weir({ nodes, token: jwt(600, `read+${grant}:tests`) })
+    assert.equal((await stop(client("append"), newName())).status, 204)
+    const name = newName()
+    await weir.create(name, { messages: BEGUN })
+    await assert.rejects(stop(client("append"), name), { type: "forbidden" })
+    await stop(client("append+delete"), name)
+    assert.equal((await readReply(weir, name)).state, "stopped")
   })
 
   test("a reply that was stopped before its claim can be read, but replaces no saved message", async () => {

@@ -66,7 +66,7 @@ class RestartError(WeirError):
         self.reason = reason
         """
         - `trimmed`: messages that the reader lacks were dropped.
-        - `replaced`: the stream was created again, or the cluster was restored or recovered.
+        - `replaced`: the stream was created again, the cluster was restored or recovered, or the offset is another stream's.
         - `deleted`: the stream is gone, and the reader waits for the next one.
         - `snapshot-trimmed`: the stream has lost its beginning, and has no snapshot that makes up for it.
         """
@@ -103,13 +103,13 @@ def restart_error(name: str, reason: RestartReason, type: str = "offset-trimmed"
     return RestartError(f"the reader of {name} must start again: {reason}", type, reason)
 
 
-def as_restart(error: WeirError, name: str) -> WeirError:
-    """Turns the errors after which a reader must start again into one."""
+def as_restart(error: WeirError, name: str, offset: str | None) -> WeirError:
+    """Turns the errors after which a reader must start again into one. `offset` is where the read was to begin."""
     if isinstance(error, RestartError):
         return error
     if error.type == "offset-trimmed":
-        return restart_error(name, "trimmed")
-    if error.type in ("incarnation-mismatch", "offset-beyond-tail"):
+        return restart_error(name, "snapshot-trimmed" if offset == "snapshot" else "trimmed")
+    if error.type in ("offset-gone", "incarnation-mismatch", "offset-beyond-tail"):
         return restart_error(name, "replaced", error.type)
     return error
 

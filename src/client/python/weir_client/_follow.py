@@ -132,8 +132,9 @@ async def follow(
                     was_up_to_date = batch.up_to_date
         except WeirError as caught:
             is_awaited = options.get("wait_for_stream") and caught.type in MISSING
-            was_deleted = is_awaited and start.get("incarnation")
-            error = restart_error(name, "deleted", caught.type) if was_deleted else as_restart(caught, name)
+            error = as_restart(caught, name, start.get("offset"))
+            if is_awaited and start.get("incarnation"):
+                error = restart_error(name, "deleted", caught.type)
             if isinstance(error, RestartError):
                 start = await restart(error, options)
                 was_up_to_date = False

@@ -9,6 +9,7 @@ from ._messages import from_json
 
 class ListOptions(TypedDict, total=False):
     prefix: str
+    """Matches text, so end it with a slash to list what is below a path: `users/4` would also match `users/42`."""
     order: Literal["updated"]
     """By default by name. `updated` lists the most recently written streams first."""
     delimiter: Literal["/"]

@@ -13,7 +13,7 @@ class PageOptions(TypedDict, total=False):
     before: str
     """Where the first page ends. By default at the tail."""
     incarnation: str | None
-    """The incarnation to which `before` belongs."""
+    """Refuses any other incarnation of the stream."""
     size: int
     """The most messages on a page. 100 by default."""
 

@@ -19,7 +19,7 @@ BEGINNING = "beginning"
 
 @dataclass(frozen=True, kw_only=True)
 class Position:
-    """An offset is valid within one incarnation of its stream, so store both."""
+    """The `offset` is enough to continue a read. The `incarnation` keeps a write from reaching a later stream."""
 
     offset: str
     incarnation: str
@@ -67,7 +67,7 @@ class CreateOptions(TypedDict, total=False):
     """Begins with the messages of this stream, up to `fork_offset` or to its tail."""
     fork_offset: str
     messages: Sequence[object]
-    """The first messages. They are not stored if the stream exists."""
+    """The first messages. If the stream exists and began with others, `create` fails with `stream-exists`."""
     closed: bool
 
 
@@ -82,7 +82,7 @@ class AppendOptions(Conditions, total=False):
     content_type: str
     """The stream's. `application/json` by default."""
     snapshot: bool
-    """Marks the messages as the stream's snapshot."""
+    """Marks the messages as the stream's snapshot. `expected_offset` must be the offset up to which they sum it up."""
     close: bool
     """Closes the stream in the same step."""
 
@@ -91,7 +91,7 @@ class ReadOptions(TypedDict, total=False):
     offset: str
     """Where to begin: an offset of an earlier result, `now`, `snapshot`, or by default `-1`, the oldest message."""
     incarnation: str | None
-    """The incarnation to which `offset` belongs."""
+    """Refuses any other incarnation of the stream. An offset of another history is refused without it too."""
     tail: int
     """Begins with the last so many messages, instead of at `-1`."""
 
@@ -171,6 +171,10 @@ async def put(connection: Connection, name: str, options: CreateOptions) -> http
 
 async def append(connection: Connection, name: str, messages: Sequence[object], options: AppendOptions) -> Position:
     options = checked(options, AppendOptions)
+    if options.get("snapshot") and not options.get("expected_offset"):
+        raise TypeError(
+            "a snapshot needs expected_offset, the offset of the read that it sums up, or it could hide another writer's message"
+        )
     body = body_of(format_of(options.get("content_type", JSON_TYPE)), messages)
     return await append_body(connection, name, body, options)
 
@@ -245,7 +249,7 @@ async def incarnation_of(connection: Connection, name: str) -> str | None:
 
 
 def check_start(name: str, offset: str, headers: httpx.Headers) -> None:
-    """Both `-1` and, without a snapshot, `snapshot` read from the oldest message. For some readers, that must be the first."""
+    """`-1` reads from the oldest message, and so does `snapshot` without one at a node of 0.1.0. For some readers, that must be the first."""
     if "stream-earliest-offset" not in headers:
         return
     if offset == BEGINNING:
@@ -264,7 +268,7 @@ async def get(connection: Connection, name: str, start: ReadOptions, **parameter
     try:
         return await connection.call(read_call(name, start, **parameters))
     except WeirError as error:
-        raise as_restart(error, name) from error.__cause__
+        raise as_restart(error, name, start.get("offset")) from error.__cause__
 
 
 async def read(connection: Connection, name: str, start: ReadOptions, max_bytes: int | None) -> Batch:

@@ -19,7 +19,7 @@ class WriterOptions(Conditions, total=False):
     """The conditions apply to the first batch."""
 
     create: CreateOptions
-    """Creates the stream with these options, unless it exists. An existing stream keeps its own."""
+    """Creates the stream with these options, unless it exists. An existing stream keeps its own, and does not get the `messages`."""
     error_message: object
     """
     The stream is closed with this message if the writer ends without `close` or `release`: after an exception in its `with`
@@ -79,7 +79,7 @@ class AsyncWriter:
         await self._outbox.flush()
 
     async def close(self) -> None:
-        """Flushes, and closes the stream with the last batch."""
+        """Flushes, and closes the stream with the last batch. That needs the permission `create` or `delete` too."""
         await self._outbox.close()
 
     async def release(self) -> None:

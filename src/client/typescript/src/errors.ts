@@ -52,7 +52,7 @@ export class WeirError extends Error {
 
 /**
  * - `trimmed`: messages that the reader lacks were dropped.
- * - `replaced`: the stream was created again, or the cluster was restored or recovered.
+ * - `replaced`: the stream was created again, the cluster was restored or recovered, or the offset is another stream's.
  * - `deleted`: the stream is gone, and the reader waits for the next one.
  * - `snapshot-trimmed`: the stream has lost its beginning, and has no snapshot that makes up for it.
  */

@@ -108,7 +108,7 @@ export async function* follow<T>(
     } catch (caught) {
       signal?.throwIfAborted()
       const isAwaited = Boolean(options.waitForStream) && isMissing(caught)
-      const error = isAwaited && start.incarnation ? new RestartError("deleted", name, caught) : asRestart(caught, name)
+      const error = isAwaited && start.incarnation ? new RestartError("deleted", name, caught) : asRestart(caught, name, start.offset)
       if (error instanceof RestartError) {
         if (!options.onRestart) throw error
         await options.onRestart(error.reason)

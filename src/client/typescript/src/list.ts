@@ -5,6 +5,7 @@ import { withQuery, type Query } from "./names.ts"
 import { UNCACHED } from "./read.ts"
 
 export interface ListOptions {
+  /** Matches text, so end it with a slash to list what is below a path: `users/4` would also match `users/42`. */
   prefix?: string
   /** By default by name. `updated` lists the most recently written streams first. */
   order?: "updated"

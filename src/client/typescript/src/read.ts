@@ -5,7 +5,7 @@ import { decode, formatOf } from "./messages.ts"
 import { defined, streamPath } from "./names.ts"
 import type { Position } from "./write.ts"
 
-/** Messages in order, and the position after them. Pass its `offset` and `incarnation` to a read that continues. */
+/** Messages in order, and the position after them. Pass its `offset` to a read that continues. */
 export interface Batch<T> extends Position {
   messages: T[]
   /** Whether these were the last messages so far. */
@@ -19,7 +19,7 @@ export interface Batch<T> extends Position {
 export interface ReadOptions {
   /** Where to begin: an offset of an earlier result, `now`, `snapshot`, or by default `-1`, the oldest message. */
   offset?: string
-  /** The incarnation to which `offset` belongs. */
+  /** Refuses any other incarnation of the stream. An offset of another history is refused without it too. */
   incarnation?: string
   /** Begins with the last so many messages, instead of at `-1`. */
   tail?: number
@@ -29,7 +29,7 @@ export interface ReadOptions {
 export interface PageOptions {
   /** Where the first page ends. By default at the tail. */
   before?: string
-  /** The incarnation to which `before` belongs. */
+  /** Refuses any other incarnation of the stream. */
   incarnation?: string
   /** The most messages on a page. 100 by default. */
   size?: number
@@ -106,11 +106,11 @@ export async function head(connection: Connection, name: string, signal?: AbortS
   }
 }
 
-/** Turns the errors after which a reader must start again into one. */
-export function asRestart(error: unknown, name: string): unknown {
+/** Turns the errors after which a reader must start again into one. `offset` is where the read was to begin. */
+export function asRestart(error: unknown, name: string, offset: string | undefined): unknown {
   if (error instanceof RestartError) return error
-  if (hasType(error, "offset-trimmed")) return new RestartError("trimmed", name, error)
-  if (hasType(error, "incarnation-mismatch", "offset-beyond-tail")) return new RestartError("replaced", name, error)
+  if (hasType(error, "offset-trimmed")) return new RestartError(offset === "snapshot" ? "snapshot-trimmed" : "trimmed", name, error)
+  if (hasType(error, "offset-gone", "incarnation-mismatch", "offset-beyond-tail")) return new RestartError("replaced", name, error)
   return error
 }
 
@@ -118,7 +118,7 @@ export function offsetParameter(offset: string): string {
   return offset === BEGINNING ? "-1" : offset
 }
 
-/** Both `-1` and, without a snapshot, `snapshot` read from the oldest message. For some readers, that must be the first. */
+/** `-1` reads from the oldest message, and so does `snapshot` without one at a node of 0.1.0. For some readers, that must be the first. */
 export function checkStart(name: string, offset: string, headers: Headers): void {
   if (!headers.has("stream-earliest-offset")) return
   if (offset === BEGINNING) throw new RestartError("trimmed", name)
@@ -130,7 +130,7 @@ async function get(connection: Connection, name: string, path: string, options: 
   try {
     return await connection.call({ method: "GET", path, headers, signal: options.signal, init: UNCACHED })
   } catch (error) {
-    throw asRestart(error, name)
+    throw asRestart(error, name, options.offset)
   }
 }
 
@@ -144,7 +144,7 @@ export async function read<T>(
   let offset = options.offset || "-1"
   for (;;) {
     const path = streamPath(name, { offset: offsetParameter(offset), tail, max_bytes: options.maxBytes })
-    const response = await get(connection, name, path, { incarnation, signal: options.signal })
+    const response = await get(connection, name, path, { offset, incarnation, signal: options.signal })
     checkStart(name, offset, response.headers)
     bodies.push(new Uint8Array(await response.arrayBuffer()))
     const info = infoOf(response.headers)

@@ -5,7 +5,7 @@ import { Encoder, formatOf, join, JSON_TYPE, type Encoded } from "./messages.ts"
 import { defined, streamPath, type Query } from "./names.ts"
 import { positionOf, requireHead } from "./read.ts"
 
-/** An offset is valid within one incarnation of its stream, so store both. */
+/** The `offset` is enough to continue a read. The `incarnation` keeps a write from reaching another stream of the same name. */
 export interface Position {
   offset: string
   incarnation: string
@@ -33,20 +33,22 @@ export interface CreateOptions<T = unknown> {
   retainSeconds?: number
   /** Begins with the messages of another stream, up to an offset or to its tail. */
   fork?: { source: string; offset?: string }
-  /** The first messages. They are not stored if the stream exists. */
+  /** The first messages. If the stream exists and began with others, `create` fails with `stream-exists`. */
   messages?: readonly T[]
   closed?: boolean
   signal?: AbortSignal
 }
 
-export interface AppendOptions extends Conditions {
+interface MessageOptions extends Conditions {
   /** The stream's. `application/json` by default. */
   contentType?: string
-  /** Marks the messages as the stream's snapshot. */
+  /** Marks the messages as the stream's snapshot. `expectedOffset` must be the offset up to which they sum up the stream. */
   snapshot?: boolean
   /** Closes the stream in the same step. */
   close?: boolean
 }
+
+export type AppendOptions = MessageOptions & ({ snapshot?: false } | { expectedOffset: string })
 
 function bodyOf(contentType: string, messages: readonly unknown[]): Encoded | undefined {
   if (!Array.isArray(messages)) throw new TypeError("messages must be an array")
@@ -93,6 +95,9 @@ export async function append(
   messages: readonly unknown[],
   options: AppendOptions,
 ): Promise<Position> {
+  if (options.snapshot && !options.expectedOffset) {
+    throw new TypeError("a snapshot needs expectedOffset, the offset of the read that it sums up, or it could hide another writer's message")
+  }
   const contentType = options.contentType ?? JSON_TYPE
   const body = bodyOf(contentType, messages)
   // As a producer of its own, it can be repeated.

@@ -3,7 +3,7 @@ import type { Outbox } from "./outbox.ts"
 import type { CreateOptions, Position } from "./write.ts"
 
 export interface WriterOptions {
-  /** Creates the stream with these options, unless it exists. An existing stream keeps its own. */
+  /** Creates the stream with these options, unless it exists. An existing stream keeps its own, and does not get the `messages`. */
   create?: CreateOptions
   /** Fails with `incarnation-mismatch` if the stream was replaced. */
   incarnation?: string
@@ -55,7 +55,7 @@ export class Writer<T = unknown> {
     return this.#outbox.flush()
   }
 
-  /** Flushes, and closes the stream with the last batch. */
+  /** Flushes, and closes the stream with the last batch. That needs the permission `create` or `delete` besides `append`. */
   close(): Promise<void> {
     return this.#outbox.close()
   }
