@@ -10,6 +10,7 @@ from pathlib import Path
 
 from weir_kit import Failure, Node, claimed, wait_until
 
+import offsets
 import tokens
 from commands import Item, fields
 from exchanges import ROOTED, SUBSCRIPTIONS, TOKENS
@@ -458,11 +459,11 @@ def _single(items: Iterable[Item]) -> Iterator[Item]:
 def _answered(
     address: str, requests: Iterable[Request], with_fields: bool = False, hidden: Sequence[str] = ()
 ) -> Iterator[Item]:
-    """What each request gets. Texts that are `hidden` are different each time."""
+    """What each request gets, with the offsets that it needs today. Texts that are `hidden` are different each time."""
     headers: list[set[str]] = []
     problems: list[set[str]] = []
     for request in requests:
-        answer = send(address, request)
+        answer = send(address, offsets.updated(address, request))
         line = _line(request, hidden)
         yield line, str(answer.status)
         headers.append(set(answer.headers))

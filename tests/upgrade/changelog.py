@@ -10,6 +10,7 @@ from pathlib import Path
 FILE = Path(__file__).resolve().parents[2] / "src" / "docs" / "changelog.md"
 # The release whose interface is recorded. What the changelog says of it, or of earlier ones, excuses nothing.
 RECORDED_RELEASE = "0.1.0"
+# A release may have several such sections, as one for applications and one for operators.
 HEADING = "### What breaks"
 
 
@@ -25,7 +26,7 @@ class Break:
 def unnamed(breaks: Iterable[Break], changelog: str) -> list[Break]:
     """The breaks for which no one list item under a later release's `HEADING` has all names as code."""
     later = changelog[: changelog.index(f"\n## {RECORDED_RELEASE}\n")]
-    sections = [section for section in re.split(r"\n(?=#+ )", later) if section.startswith(f"{HEADING}\n")]
+    sections = [section for section in re.split(r"\n(?=#+ )", later) if section.startswith(HEADING)]
     items = [" ".join(item.split()) for section in sections for item in section.split("\n- ")[1:]]
     return [each for each in breaks if not any(all(f"`{name}`" in item for name in each.names) for item in items)]
 

@@ -15,7 +15,9 @@ from typing import Any
 
 from weir_kit import Failure, Node, environment, run, wait_until
 
+import offsets
 from nodes import Request, send
+from story import ROOT
 
 ANYWHERE = "127.0.0.1:0"
 # Nobody listens there.
@@ -45,7 +47,7 @@ def flags(weir: Path, command: tuple[str, ...] = ()) -> Iterator[Item]:
         elif found := re.match(r"\s+(?:(-\w), )?(--[a-z-]+)((?: <\w+>)?)", line):
             short = f"{found[1]} or " if found[1] else ""
             yield name, f"{short}{found[2]}{' VALUE' if found[3] else ''}"
-        for variable in re.findall(r"\[env: (\w+)", line):
+        for variable in re.findall(r"(?:\[env: |by default (?=WEIR_))(\w+)", line):
             yield name, f"reads {variable}"
 
 
@@ -69,6 +71,7 @@ VALUES = {
     "auth_anonymous": "read:public",
     "auth_jwks": "https://example.org/jwks.json",
     "auth_jwt_grants": "read:public",
+    "cors_allow_origin": "https://example.org",
     "public_url": "https://example.org",
     "tier_url": "s3://bucket/a",
     "trusted_proxies": "10.0.0.7",
@@ -222,9 +225,17 @@ def printed_of_backup(node: Node) -> Iterator[Item]:
         yield from _printed_to_operators(node, [("cluster", "restore", copy, "--data-dir", new)])
 
 
+def _offset(node: Node, name: str, position: int) -> str:
+    """With the tag that the stream returns."""
+    tag, _ = offsets.tail(node.client, ROOT + name).split("_")
+    return f"{tag}_{position:016}"
+
+
 def printed_of_retention(node: Node) -> Iterator[Item]:
     """What the commands for trims, policies, usage and the cold tier print with `--json`. The node has the stream `kept/a`."""
-    yield from _printed(node, "stream", [("trim", "kept/a", "--before", f"{0:016}_{6:016}"), ("info", "kept/a")])
+    yield from _printed(
+        node, "stream", [("trim", "kept/a", "--before", _offset(node, "kept/a", 6)), ("info", "kept/a")]
+    )
     limits = ("--retain-age", "1h", "--retain-bytes", "1MB", "--max-bytes", "1MB", "--max-streams", "9", "--yes")
     policies = [("policy", "set", "other", *limits), ("policy", "delete", "other", "--yes"), ("policy", "list")]
     yield from _printed_to_operators(node, [*policies, ("usage", "kept"), ("cluster", "tier")])
@@ -320,7 +331,7 @@ def exit_codes(node: Node, data_dir: Path) -> Iterator[Item]:
             ("nobody listens", ("stream", "read", "a", "--url", NOWHERE)),
             ("no such stream", ("stream", "read", "never-there", *here)),
             ("an append to a closed stream", ("stream", "append", "b", "1", *here)),
-            ("a read beyond the tail", ("stream", "read", "a", "--offset", f"{0:016}_{99:016}", *here)),
+            ("a read beyond the tail", ("stream", "read", "a", "--offset", _offset(node, "a", 99), *here)),
             ("a server that answers 503", ("stream", "append", "a", "x", "--retry-for", "0s", *unavailable)),
             ("a port in use", ("serve", *others, "--listen", node.client, *fresh)),
             ("a data directory in use", ("serve", *listen, "--data-dir", str(data_dir))),

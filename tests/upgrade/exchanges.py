@@ -13,6 +13,7 @@ from typing import Any
 
 from weir_kit import Failure, Node, attempts
 
+import offsets
 from nodes import Answer, Connections, Request, send
 
 # Headers that depend on the stored data: if one of these appears or disappears, the stream has changed. All other headers
@@ -162,12 +163,19 @@ def is_read(exchange: Recorded) -> bool:
     return str(exchange["ask"]).startswith(("GET ", "HEAD "))
 
 
+def request_of(exchange: Recorded) -> Request:
+    """What was asked."""
+    method, target = exchange["ask"].split(" ", 1)
+    return Request(method, target, exchange.get("with", {}), exchange.get("send", "").encode())
+
+
 def _difference(connections: Connections, asked: tuple[Node, Recorded]) -> str | None:
     node, exchange = asked
-    method, target = exchange["ask"].split(" ", 1)
-    request = Request(method, target, exchange.get("with", {}), exchange.get("send", "").encode())
-    port = address(node, target)
-    found = _ask(connections, port, request, exchange)
+    request = request_of(exchange)
+    port = address(node, request.target)
+    found = _ask(
+        connections, port, offsets.updated(port, request, exchange.get("sends_new_tags_after", offsets.LAST)), exchange
+    )
     if is_same(found, exchange["answer"]):
         return None
     wanted = json.dumps(exchange["answer"])
@@ -186,6 +194,8 @@ def _ask(connections: Connections, address: str, request: Request, exchange: Rec
                 del found["headers"][name]
         if INCARNATION not in exchange["answer"]["headers"] | before_restore:
             found["headers"].pop(INCARNATION, None)
+        if "gets_new_tags_after" in exchange:
+            found = offsets.as_recorded(found, exchange["gets_new_tags_after"])
         may_change = exchange.get("by_itself") or _was_not_served(found, exchange)
         if is_same(found, exchange["answer"]) or not may_change:
             break

@@ -134,7 +134,7 @@ def check(weir: Path, home: Path) -> None:
             elif missing := sorted(parts - found[thing]):
                 new = " | ".join(sorted(found[thing] - parts)) or "nothing"
                 description = f"{name}: {thing}\n    lacks {' | '.join(missing)}\n    new is {new}"
-                breaks.append(Break([thing, *missing], description))
+                breaks.append(Break([thing, *(part.removeprefix("by default ") for part in missing)], description))
     if known:
         raise Failure(f"nothing looks for these sections of {FILE.name}: {', '.join(known)}")
     if complaint := changelog.complaint(FILE, breaks):

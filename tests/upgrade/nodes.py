@@ -48,6 +48,9 @@ def send(address: str, request: Request, timeout_s: float = ANSWER_TIMEOUT_S) ->
 
 def send_on(connection: http.client.HTTPConnection, request: Request) -> Answer:
     """Sends one request and reads the whole answer."""
+    # An idle connection is readable once the node has closed it. The request then opens another.
+    if connection.sock and select.select([connection.sock], [], [], 0)[0]:
+        connection.close()
     connection.request(request.method, request.target, request.body or None, dict(request.headers))
     answer = connection.getresponse()
     headers = {name.lower(): value for name, value in answer.getheaders()}
@@ -63,9 +66,6 @@ class Connections:
     def send(self, address: str, request: Request) -> Answer:
         key = (threading.get_ident(), address)
         connection = self._open.setdefault(key, http.client.HTTPConnection(address, timeout=ANSWER_TIMEOUT_S))
-        # An idle connection is readable once the node has closed it. The request then opens another.
-        if connection.sock and select.select([connection.sock], [], [], 0)[0]:
-            connection.close()
         return send_on(connection, request)
 
     def close(self) -> None:
@@ -97,6 +97,12 @@ def split(nodes: Sequence[Node], count: int) -> None:
     groups = json.loads(nodes[0].require("cluster", "status", "--json"))["groups"]
     nodes[0].require("cluster", "split", "--to", str(groups + count), "--wait")
     settle(nodes)
+
+
+def promote(node: Node) -> None:
+    """Lets a restored cluster send webhooks. A program that makes a recording may lack this command, and then needs none."""
+    if run(node.program, ["cluster", "promote", "--help"]).returncode == 0:
+        node.require("cluster", "promote")
 
 
 def has_upgrade(program: Path) -> bool:

@@ -23,6 +23,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 from weir_kit import Failure, Node, environment, run, running
 from weir_kit.bucket import TIER_URL, Bucket
 
+import offsets
 import points
 import probes
 import retention
@@ -36,9 +37,9 @@ import version8
 import version9
 import version10
 from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, scratch, servers, unpack, volume_of
-from exchanges import IDENTITY, LIST, WAKES, Probe, Recorded, compare, covers, lasting, record
+from exchanges import IDENTITY, LIST, WAKES, Probe, Recorded, compare, covers, lasting, record, request_of
 from filling import Clients, fill_one, fill_three
-from nodes import compare_replicas, has_upgrade, scrub, split, upgrade
+from nodes import compare_replicas, has_upgrade, promote, scrub, split, upgrade
 
 
 class Examiner(Protocol):
@@ -79,8 +80,28 @@ class Comparer:
             self.told["webhook"] = lasting(self.told["webhook"], ("callback_token",))
         if RECORDINGS[name].version == 5:
             tier.correct_torn_trim(self.told)
+        if RECORDINGS[name].has_snapshots:
+            version6.correct_lost_snapshots(self.told)
         if RECORDINGS[name].is_backup:
             self.expect_new_history()
+            self.expect_new_tags()
+
+    def expect_new_tags(self) -> None:
+        """A restored cluster has the newest version. Stored messages keep their offsets, but later ones get new tags."""
+        heads = (exchange for exchange in self.told["stored"] if exchange["ask"].startswith("HEAD "))
+        found = {request_of(head).target: head["answer"]["headers"].get("stream-next-offset") for head in heads}
+        tails = {path: offsets.position(tail) for path, tail in found.items() if tail}
+        for exchange in chain(self.told["writes"], self.told["stored still"]):
+            request = request_of(exchange)
+            exchange["sends_new_tags_after"] = tails.get(offsets.stream_of(request), 0)
+            exchange["gets_new_tags_after"] = tails.get(request.target.partition("?")[0], 0)
+        # The only such message before any write is the new wake.
+        for exchange in self.told["stored"]:
+            if exchange["ask"].startswith(f"GET {WAKES}{subscriptions.HELD}?"):
+                exchange["gets_new_tags_after"] = 0
+            for stream in _listed(exchange):
+                if stream["name"] == f"wakes/{subscriptions.HELD}":
+                    del stream["next_offset"]
 
     def expect_new_history(self) -> None:
         """Allows for what a restore or a recovery changes."""
@@ -91,8 +112,7 @@ class Comparer:
             headers = exchange["answer"]["headers"]
             exchange["before_restore"] = {name: headers.pop(name) for name in IDENTITY if name in headers}
             # It also announces pending wakes again, at the time of the test.
-            listed = exchange["answer"]["json"]["streams"] if exchange["ask"].startswith(f"GET {LIST}") else []
-            for stream in listed:
+            for stream in _listed(exchange):
                 if stream["name"].startswith("wakes/"):
                     stream.pop("updated_at", None)
                     exchange["by_itself"] = True
@@ -104,7 +124,7 @@ class Comparer:
         kept = [exchange for exchange in self.told["stored"] if not exchange["ask"].startswith(announced)]
         self.told["stored"] = lasting(kept, ("generation", "holder"))
         for exchange in self.told["stored"]:
-            listed = exchange["answer"]["json"]["streams"] if exchange["ask"].startswith(f"GET {LIST}") else []
+            listed = _listed(exchange)
             for index, stream in enumerate(listed):
                 if stream["name"] == f"wakes/{subscriptions.HELD}":
                     listed[index] = {"name": stream["name"]}
@@ -117,6 +137,11 @@ class Comparer:
     def take(self, part: str, found: Recorded) -> None:
         if not covers([found], self.told[part]):
             raise Failure(f"{self.name}, {part}\n  was {json.dumps(self.told[part])}\n  is  {json.dumps([found])}")
+
+
+def _listed(exchange: Recorded) -> list[Recorded]:
+    """The streams in the response, if it is a list."""
+    return exchange["answer"]["json"]["streams"] if exchange["ask"].startswith(f"GET {LIST}") else []
 
 
 def make(name: str, recording: Recording, weir: Path) -> None:
@@ -238,6 +263,8 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
         if bucket:
             tier.connect(nodes, bucket, tier.NEVER)
         with running(nodes):
+            if recording.is_backup:
+                promote(nodes[0])
             read_and_write(recording, examiner, port, stack, nodes)
             if recording.has_cordon:
                 version8.check_cordon(nodes)

@@ -24,6 +24,10 @@ TEXT = f"""# Changelog
   wrapped` is gone.
 - `weir bench` is gone.
 
+### What breaks for operators
+
+- `weir operated` is gone.
+
 ### Upgrade
 
 - Run `weir upgraded`.
@@ -37,6 +41,7 @@ TEXT = f"""# Changelog
 CASES = {
     ("weir bench",): True,
     ("weir wrapped",): True,
+    ("weir operated",): True,
     ("weir cluster status", "--wait"): True,
     ("weir cluster status", "--wait", "--json"): False,
     ("weir bench", "--wait"): False,
@@ -59,6 +64,15 @@ class Rule(unittest.TestCase):
         self.assertIsNone(changelog.complaint(changelog.FILE, []))
         complaint = changelog.complaint(changelog.FILE, [Break(["weir never"], "is gone")])
         self.assertIn("`weir never`", complaint or "")
+
+    def test_real_changelog_names_what_the_recordings_allow_for(self) -> None:
+        allowed = [
+            ["offset-gone"],
+            ["Weir-Snapshot", "Stream-Expected-Offset"],
+            ["offset=snapshot"],
+            ["weir cluster promote"],
+        ]
+        self.assertIsNone(changelog.complaint(changelog.FILE, [Break(names, "is allowed for") for names in allowed]))
 
     def test_removed_item_stands_for_its_members(self) -> None:
         released = {name: {"type"} for name in ("m:A", "m:A.b", "m:A.b(0)", "m:A<0>", "m:AB", "m:C", "m:C.d")}

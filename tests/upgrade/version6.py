@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from itertools import chain
 
 from weir_kit import Node
 
-from exchanges import LIST, ROOTED, USAGE, Probe, record
+from exchanges import LIST, ROOTED, USAGE, Probe, Recorded, record
 from nodes import Request
 from retention import FORKS, LINES, MESSAGES, policy, read
 from story import DAY_S, JSON, ROOT, TEXT, Write, delete, fork, offset, post, put, trim
@@ -18,6 +19,7 @@ STREAM_ROOTS = "teams/*"
 SNAPSHOT = {**JSON, "Weir-Snapshot": "true"}
 # With this many streams, each group has some.
 LINKED = 8
+EARLIEST = "stream-earliest-offset"
 
 
 def _rooted(method: str, path: str, body: object = None) -> Request:
@@ -83,6 +85,21 @@ def _streams() -> Iterator[Probe]:
             # A node learns of a policy a moment after it has started.
             yield Request("HEAD", target), None if "/erased/" in target else 200
             yield Request("GET", f"{target}?offset=-1"), None
+
+
+def correct_lost_snapshots(told: dict[str, list[Recorded]]) -> None:
+    """Up to 0.1.0, a trimmed stream without a snapshot passed its rest off as the state. The right result is a refusal."""
+    answers = [(exchange["ask"], exchange["answer"]) for exchange in chain(told["stored"], told["stored still"])]
+    answers += (item for found in told.get("imports brought back", []) for item in found.items())
+    for ask, answer in answers:
+        headers = answer["headers"] if ask.endswith("?offset=snapshot") else {}
+        if EARLIEST in headers and "stream-snapshot-offset" not in headers:
+            answer.clear()
+            answer |= {
+                "status": 410,
+                "headers": {EARLIEST: headers[EARLIEST]},
+                "problem": "urn:weir:problem:offset-trimmed",
+            }
 
 
 def writes() -> Iterator[Probe]:
