@@ -10,7 +10,7 @@ const PACE_MS = 100
 const SHORT_MESSAGES = 10
 
 const [journal, ...nodes] = process.argv.slice(2)
-const weir = new Weir({ nodes })
+const weir = new Weir({ nodes, token: process.env.WEIR_TOKEN })
 let isEnding = false
 process.on("SIGTERM", () => (isEnding = true))
 

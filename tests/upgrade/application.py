@@ -24,7 +24,7 @@ SHORT_MESSAGES = 10
 Numbers = AsyncIterator[int]
 Work = Callable[[str, Numbers], Awaitable[None]]
 
-weir = AsyncWeir(sys.argv[2:])
+weir = AsyncWeir(sys.argv[2:], token=os.environ.get("WEIR_TOKEN"))
 ending = asyncio.Event()
 
 

@@ -10,15 +10,14 @@ import shutil
 import subprocess
 import sys
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from itertools import zip_longest
 from pathlib import Path
 
 from weir_kit import Failure, Node, Process, wait_until
 
-from nodes import Request, send
-from story import ROOT
+from load import START, Client
 
 HERE = Path(__file__).resolve().parent
 CHECKOUT = HERE.parents[1]
@@ -26,6 +25,8 @@ CHECKOUT = HERE.parents[1]
 SERIES = {"typescript": 8, "python": 6}
 STREAM_WITNESSES = ("live", "read")
 REPLY_WITNESSES = (*STREAM_WITNESSES, "resumed", "saved")
+
+Command = Sequence[str | Path]
 
 
 def _run(folder: Path, *command: str | Path) -> str:
@@ -36,7 +37,7 @@ def _run(folder: Path, *command: str | Path) -> str:
     return done.stdout.strip()
 
 
-def install(commit: str, home: Path) -> dict[str, list[str | Path]]:
+def install(commit: str, home: Path) -> dict[str, Command]:
     """Builds a commit's packages, and installs them with the dependencies of its tests. Returns each application's command."""
     home.mkdir()
     archive = home / "sources.tar"
@@ -56,14 +57,15 @@ def install(commit: str, home: Path) -> dict[str, list[str | Path]]:
 
 
 class Application(Process):
-    def __init__(self, language: str, command: Sequence[str | Path], home: Path, nodes: Sequence[Node]) -> None:
+    def __init__(self, language: str, command: Command, home: Path, nodes: Sequence[Node], token: str | None) -> None:
         self.language = language
         self._journal = home / f"{language}.jsonl"
         self._journal.touch()
         self._bytes_read = 0
         # By stream and witness.
         self._seen: dict[str, dict[str, list[int]]] = defaultdict(lambda: defaultdict(list))
-        super().__init__([*command, self._journal, *(node.url for node in nodes)], home / f"{language}.log")
+        arguments = [self._journal, *(node.url for node in nodes)]
+        super().__init__([*command, *arguments], home / f"{language}.log", {"WEIR_TOKEN": token} if token else {})
 
     def _read_journal(self) -> None:
         with self._journal.open("rb") as journal:
@@ -93,15 +95,15 @@ class Application(Process):
 
         wait_until(all_have_advanced, f"the {self.language} application to advance beyond {dict(sent)}")
 
-    def finish(self, nodes: Sequence[Node]) -> None:
+    def finish(self, clients: Sequence[Client]) -> None:
         """Ends the application. Without an error, all that it sent is acknowledged, so all witnesses and nodes must have it."""
         self.stop()
         self._read_journal()
         for name, seen in self._seen.items():
             for witness in REPLY_WITNESSES if _is_reply(name) else STREAM_WITNESSES:
                 _compare(f"{name}, {witness}", seen[witness], seen["sent"])
-            for node in nodes:
-                _compare(f"{name} on {node.client}", _stored(node, name), seen["sent"])
+            for client in clients:
+                _compare(f"{name} on {client.addresses[0]}", _stored(client, name), seen["sent"])
         messages = sum(len(seen["sent"]) for seen in self._seen.values())
         replies = sum(map(_is_reply, self._seen))
         where = f"{len(self._seen) - replies} streams and {replies} replies"
@@ -118,27 +120,20 @@ def _compare(who: str, found: Sequence[int], sent: Sequence[int]) -> None:
             raise Failure(f"{who}: {got} comes instead of {wanted}")
 
 
-def _stored(node: Node, name: str) -> list[int]:
+def _stored(client: Client, name: str) -> list[int]:
     """A stream's numbers, read without the packages."""
-    messages = []
-    offset = "-1"
-    while True:
-        answer = send(node.client, Request("GET", f"{ROOT}{name}?offset={offset}"))
-        if answer.status != 200:
-            raise Failure(f"{name} on {node.client}: {answer.status} {answer.body!r}")
-        messages += json.loads(answer.body)
-        if "stream-up-to-date" in answer.headers:
-            break
-        offset = answer.headers["stream-next-offset"]
+    messages = [message for body in client.bodies(name, START) for message in json.loads(body)]
     if _is_reply(name):
         return [int(number) for chunk in messages for number in chunk.get("delta", "").split()]
     return messages
 
 
 @contextmanager
-def running_applications(commit: str, home: Path, nodes: Sequence[Node]) -> Iterator[Sequence[Application]]:
-    """Installs and starts the applications. Kills those that still run at the end of the block."""
-    applications = [Application(language, command, home, nodes) for language, command in install(commit, home).items()]
+def running_applications(
+    commands: Mapping[str, Command], home: Path, nodes: Sequence[Node], token: str | None
+) -> Iterator[Sequence[Application]]:
+    """Starts the applications. Kills those that still run at the end of the block."""
+    applications = [Application(language, command, home, nodes, token) for language, command in commands.items()]
     with ExitStack() as stack:
         for application in applications:
             stack.callback(application.start().kill)

@@ -187,7 +187,7 @@ def scratch() -> Iterator[Path]:
             yield Path(home)
         except (Failure, OSError) as failure:
             kept = tempfile.mkdtemp(prefix="weir-logs-")
-            for log in Path(home).glob("*.log"):
+            for log in Path(home).glob("*log*"):
                 shutil.copy(log, kept)
             raise Failure(f"{failure}\nthe logs are in {kept}") from failure
 

@@ -7,26 +7,32 @@ import json
 import random
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from threading import Event, Thread
 
-from weir_kit import Failure
+from weir_kit import Failure, wait_until
 
 from nodes import Answer, Request, send_on
-from story import JSON, ROOT, TEXT, trim
-from story import offset as offset_at
+from story import JSON, ROOT, TEXT, post
+from subscriptions import ask, say
 
 STREAMS = 4
 PRODUCERS = 8
 # Time limits: for one request, and for a client until its next success, whatever happens to one node.
 REQUEST_TIMEOUT_S = 45
 PATIENCE_S = 60
-START = offset_at(0)
+START = "-1"
 # The stream that is trimmed has lines of this length, and keeps so many of them.
 LINE_BYTES = 10
 KEPT_LINES = 100
 TRIMMED = "trimmed"
+# The subscription for all streams of the producers. A claim whose response is lost holds it for the time of a lease.
+WORK = "work"
+LEASE_MS = 15_000
+
+# What happens to a client that asks a node while that is replaced. It then asks another one.
+NODE_DOWN, CONNECTION_ENDED = "node down", "connection ended"
 
 # Who wrote a message, and its number; the number is the producer's sequence number.
 Message = tuple[int, int]
@@ -47,8 +53,9 @@ class Tally:
 class Client:
     """One who talks to any node, on connections that stay open while they can."""
 
-    def __init__(self, addresses: Sequence[str], tally: Tally, seed: int) -> None:
+    def __init__(self, addresses: Sequence[str], headers: Mapping[str, str], tally: Tally, seed: int) -> None:
         self.addresses = addresses
+        self.headers = headers
         self.tally = tally
         self.random = random.Random(seed)
         self.connections: dict[str, http.client.HTTPConnection] = {}
@@ -59,16 +66,16 @@ class Client:
         connection = self.connections.pop(address, None)
         connection = connection or http.client.HTTPConnection(address, timeout=REQUEST_TIMEOUT_S)
         try:
-            answer = send_on(connection, request)
+            answer = send_on(connection, replace(request, headers={**self.headers, **request.headers}))
         except TimeoutError as error:
             raise Failure(f"{request.method} {request.target} on {address} hangs") from error
         except ConnectionRefusedError:
             # The node is down. With a load balancer the client would not notice.
-            self.tally.count("node down")
+            self.tally.count(NODE_DOWN)
             return None
         except (OSError, http.client.HTTPException):
             connection.close()
-            self.tally.count("connection ended")
+            self.tally.count(CONNECTION_ENDED)
             return None
         self.connections[address] = connection
         if answer.status in (429, 503):
@@ -92,15 +99,18 @@ class Client:
                 raise Failure(f"{request.method} {request.target}: {answer.status} {answer.body!r}, not {statuses}")
         raise Failure(f"{request.method} {request.target}: no success within {PATIENCE_S} s")
 
-    def read(self, stream: str) -> list[Message]:
-        """All of a stream."""
-        offset, found = START, list[Message]()
+    def bodies(self, stream: str, offset: str) -> Iterator[bytes]:
+        """A stream from an offset to its tail."""
         while True:
             answer = self.insist(Request("GET", f"{ROOT}{stream}?offset={offset}"), 200)
-            found += messages(answer.body)
+            yield answer.body
             offset = answer.headers["stream-next-offset"]
             if "stream-up-to-date" in answer.headers:
-                return found
+                return
+
+    def read(self, stream: str) -> list[Message]:
+        """All of a stream."""
+        return [message for body in self.bodies(stream, START) for message in messages(body)]
 
 
 def _problem(answer: Answer) -> str:
@@ -140,9 +150,10 @@ class Stream:
 class Load:
     """Everybody who uses the cluster while its nodes are replaced."""
 
-    def __init__(self, addresses: Sequence[str], seed: int) -> None:
+    def __init__(self, addresses: Sequence[str], headers: Mapping[str, str], seed: int) -> None:
         self.tally = Tally()
         self.addresses = addresses
+        self.headers = headers
         self.random = random.Random(seed)
         self.streams = [Stream(f"load/{number}") for number in range(STREAMS)]
         self.followed: dict[str, list[Message]] = {}
@@ -150,13 +161,21 @@ class Load:
         self._stop = Event()
         self._threads: list[Thread] = []
         self._lives = 0
-        self._line_count = 0
         client = self._client()
-        for stream in self.streams:
-            client.insist(Request("PUT", ROOT + stream.name, JSON), 201, 200)
+        for name in ("wakes", *(stream.name for stream in self.streams)):
+            client.insist(Request("PUT", ROOT + name, JSON), 201, 200)
+        config = {"type": "pull-wake", "wake_stream": "wakes", "pattern": "load/*", "lease_ttl_ms": LEASE_MS}
+        client.insist(ask("PUT", WORK, config), 201, 200)
+        # By stream: the offsets up to which the subscription's worker has read, and up to which it knows that it has acknowledged.
+        self._worked = {stream.name: START for stream in self.streams}
+        self._confirmed = dict(self._worked)
+        self.followed |= {f"{stream.name} by a worker": [] for stream in self.streams}
+        # The offset of each line of the trimmed stream, and its tail.
+        self._line_offsets = [
+            client.insist(Request("PUT", ROOT + TRIMMED, TEXT), 201, 200).headers["stream-next-offset"]
+        ]
         for producer in range(PRODUCERS):
             self.streams[producer % STREAMS].acknowledged[producer] = 0
-        self.go_on()
 
     def go_on(self) -> None:
         """Begins, or begins again after it was finished: producers where they were, readers at the beginning."""
@@ -169,11 +188,16 @@ class Load:
             self._begin(self._catch_up(stream))
             for live in ("long-poll", "sse"):
                 self._begin(self._follow(stream, live))
+        self._begin(self._work())
         self._begin(self._live())
         self._begin(self._trim())
 
     def _client(self) -> Client:
-        return Client(self.addresses, self.tally, self.random.getrandbits(64))
+        return Client(self.addresses, self.headers, self.tally, self.random.getrandbits(64))
+
+    def client_per_node(self) -> list[Client]:
+        """Clients that ask only one node each."""
+        return [Client([address], self.headers, self.tally, 0) for address in self.addresses]
 
     def _begin(self, work: Iterator[None]) -> None:
         """Runs it step by step until it is told to stop, or fails."""
@@ -218,6 +242,8 @@ class Load:
             answer = client.ask(Request("GET", f"{ROOT}{stream.name}?offset={offset}&live={live}"))
             if answer is None:
                 time.sleep(0.05)
+            elif answer.status not in (200, 204):
+                raise Failure(f"{stream.name} by {live} from {offset}: {answer.status} {answer.body!r}")
             elif live == "sse":
                 found, offset = events(answer.body, offset)
                 seen += found
@@ -225,6 +251,27 @@ class Load:
                 seen += messages(answer.body)
                 offset = answer.headers["stream-next-offset"]
             yield
+
+    def _work(self) -> Iterator[None]:
+        """A worker of the subscription. It gets 409 while there is nothing to claim, and when its lease has ended."""
+        client = self._client()
+        while True:
+            yield
+            time.sleep(0.2)
+            claimed = client.insist(ask("POST", f"{WORK}/claim", {"worker": "me"}), 200, 409)
+            if claimed.status != 200:
+                continue
+            claim = json.loads(claimed.body)
+            for link in claim["streams"]:
+                name, acked = link["path"], link["acked_offset"]
+                if self._worked[name] != START and not self._confirmed[name] <= acked <= self._worked[name]:
+                    raise Failure(f"the cursor of {name} is {acked}, but {self._confirmed[name]} was acknowledged")
+                answer = client.insist(Request("GET", f"{ROOT}{name}?offset={self._worked[name]}"), 200)
+                self.followed[f"{name} by a worker"] += messages(answer.body)
+                self._worked[name] = answer.headers["stream-next-offset"]
+            acks = [{"stream": link["path"], "offset": self._worked[link["path"]]} for link in claim["streams"]]
+            if client.insist(say(WORK, "ack", claim, acks=acks, done=True), 200, 409).status == 200:
+                self._confirmed |= {ack["stream"]: ack["offset"] for ack in acks}
 
     def _live(self) -> Iterator[None]:
         """Streams that are created, forked, closed and deleted; each request may be sent again."""
@@ -248,18 +295,19 @@ class Load:
     def _trim(self) -> Iterator[None]:
         """A stream that is trimmed as it grows. Its tiered parts die, so objects are repacked and deleted."""
         client = self._client()
-        client.insist(Request("PUT", ROOT + TRIMMED, TEXT), 201, 200)
         while True:
             producer = {"Producer-Id": "p", "Producer-Epoch": "0", "Producer-Seq": str(self._line_count)}
-            headers = {**TEXT, **producer, "Stream-Expected-Offset": offset_at(self._line_count * LINE_BYTES)}
-            client.insist(
-                Request("POST", ROOT + TRIMMED, headers, _lines(self._line_count, self._line_count + 1)), 200, 204
-            )
-            self._line_count += 1
-            client.insist(trim(TRIMMED, self._first_line * LINE_BYTES).request, 204)
+            headers = {**TEXT, **producer, "Stream-Expected-Offset": self._line_offsets[-1]}
+            append = post(TRIMMED, headers, _lines(self._line_count, self._line_count + 1))
+            self._line_offsets.append(client.insist(append.request, 200, 204).headers["stream-next-offset"])
+            client.insist(post(TRIMMED, {"Weir-Trim-Before": self._line_offsets[self._first_line]}).request, 204)
             self._check_trimmed(client)
             yield
             time.sleep(client.random.uniform(0.01, 0.04))
+
+    @property
+    def _line_count(self) -> int:
+        return len(self._line_offsets) - 1
 
     @property
     def _first_line(self) -> int:
@@ -272,7 +320,19 @@ class Load:
         if found != _lines(self._first_line, self._line_count):
             raise Failure(f"{TRIMMED} has {found!r} instead of the lines from {self._first_line} to {self._line_count}")
         if self._first_line:
-            client.insist(Request("GET", f"{ROOT}{TRIMMED}?offset={offset_at(self._first_line * LINE_BYTES - 1)}"), 410)
+            client.insist(Request("GET", f"{ROOT}{TRIMMED}?offset={self._line_offsets[self._first_line - 1]}"), 410)
+
+    def wait_for_progress(self) -> None:
+        """Waits until each live reader has got more, and the worker has acknowledged more of each stream."""
+        counts = {reader: len(seen) for reader, seen in self.followed.items()}
+        confirmed = dict(self._confirmed)
+
+        def all_have_advanced() -> bool:
+            self.check()
+            have_read = all(len(self.followed[reader]) > count for reader, count in counts.items())
+            return have_read and all(self._confirmed[name] > offset for name, offset in confirmed.items())
+
+        wait_until(all_have_advanced, f"{self.tally.step}: all live readers and the worker to advance")
 
     def check(self) -> None:
         """Fails when anybody has found something wrong so far."""
@@ -286,15 +346,16 @@ class Load:
         for thread in self._threads:
             thread.join(REQUEST_TIMEOUT_S + PATIENCE_S)
         self.check()
-        for address in self.addresses:
-            self._check_trimmed(Client([address], self.tally, 0))
+        clients = self.client_per_node()
+        for client in clients:
+            self._check_trimmed(client)
         total = 0
         for stream in self.streams:
-            for address in self.addresses:
-                found = Client([address], self.tally, 0).read(stream.name)
-                stream.check(found, stream.acknowledged, address)
+            for client in clients:
+                found = client.read(stream.name)
+                stream.check(found, stream.acknowledged, client.addresses[0])
             total += len(found)
-            for live in ("long-poll", "sse"):
+            for live in ("long-poll", "sse", "a worker"):
                 seen = self.followed[f"{stream.name} by {live}"]
                 if seen != found[: len(seen)] or not seen:
                     raise Failure(f"who followed {stream.name} by {live} was given something else, or nothing")
@@ -320,8 +381,8 @@ def events(body: bytes, offset: str) -> tuple[list[Message], str]:
     return found, offset
 
 
-def during(work: Callable[[], object], load: Load, step: str) -> None:
-    """Does something under load, and fails when nothing was served meanwhile."""
+def during(work: Callable[[], object], load: Load, step: str, has_crash: bool = False) -> None:
+    """Does something under load. Fails when nothing was served meanwhile, or a node refused a request although none crashed."""
     load.tally.step = step
     work()
     load.check()
@@ -330,3 +391,5 @@ def during(work: Callable[[], object], load: Load, step: str) -> None:
     print(f"{step}: {told}", flush=True)
     if not counts["served"]:
         raise Failure(f"{step}: nothing was served")
+    if not has_crash and counts.keys() - {"served", NODE_DOWN, CONNECTION_ENDED}:
+        raise Failure(f"{step}: requests have failed")

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Replaces the program of a cluster's three nodes one by one under load: forth, back, and forth again.
+It follows the changelog's steps, for an open cluster and for one with authentication.
 
 Nothing that was acknowledged may be lost, doubled or reordered, requests must be served in every step, and the replicas must
 be equal at the end; then the cluster version is raised, where the new program has one, and all is compared again.
@@ -15,20 +16,24 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
-from weir_kit import Failure, Node, cluster_of, free_addresses, run, running, settle, wait_until
+from weir_kit import Failure, Node, claimed, cluster_of, free_addresses, run, running, settle, wait_until
 from weir_kit.bucket import Bucket, serving
 
 import tier
-from applications import Application, running_applications
+from applications import Application, Command, install, running_applications
+from belongings import Belongings
+from directories import scratch
+from kinds import KINDS, Kind, check_joins
 from load import Load, during
 from nodes import compare_replicas, upgrade
+from subscriptions import receiving
 
 ROOT = Path(__file__).parents[2]
 NODES = 3
@@ -74,11 +79,8 @@ def replace(node: Node, program: Path, is_killed: bool) -> None:
 
 def keep_serving(load: Load, applications: Sequence[Application], pause_s: float) -> None:
     """Lets the load run. Requests that were served before a replacement say nothing about the new mix of programs."""
-    counts = load.tally.counts[load.tally.step]
-    before = counts["served"]
     time.sleep(pause_s)
-    wait_until(lambda: counts["served"] > before or load.failures, f"{load.tally.step}: a request to be served")
-    load.check()
+    load.wait_for_progress()
     for application in applications:
         application.wait_for_progress()
 
@@ -90,10 +92,11 @@ def roll(nodes: Sequence[Node], load: Load, program: Path, name: str, serve: Cal
         how = "killed" if is_killed else "ended"
 
         def step(node: Node = node, is_killed: bool = is_killed) -> None:
+            settle(nodes)
             replace(node, program, is_killed)
             serve()
 
-        during(step, load, f"{name}, node {number} {how} and replaced")
+        during(step, load, f"{name}, node {number} {how} and replaced", is_killed)
 
 
 def wait_for_upload(bucket: Bucket) -> None:
@@ -126,7 +129,7 @@ def refuse_early_upgrade(nodes: Sequence[Node], new: Path) -> None:
     if len(set(newest.values())) == 1:
         return
     for node in nodes:
-        done = run(new, ["cluster", "upgrade", "--admin-url", node.admin_url])
+        done = run(new, ["cluster", "upgrade", "--admin-url", node.admin_url], env=node.variables)
         if done.returncode != EXIT_SERVER_FAILED:
             raise Failure(f"an early upgrade ended with {done.returncode}: {done.stdout}{done.stderr}")
     print("every node refuses an early upgrade", flush=True)
@@ -141,41 +144,63 @@ def split_while_mixed(nodes: Sequence[Node], load: Load, old: Path, new: Path, g
         replace(nodes[-1], new, is_killed=True)
         wait_until(lambda: json.loads(nodes[0].require("cluster", "status", "--json"))["groups"] > groups, "the split")
 
-    during(split, load, "a node is replaced during a split")
+    during(split, load, "a node is replaced during a split", has_crash=True)
     finish(nodes, load, "after a split with both programs")
     refuse_early_upgrade(nodes, new)
     load.go_on()
     during(lambda: replace(nodes[-1], old, is_killed=False), load, "that node goes back")
 
 
-def rehearse(commit: str, old: Path, new: Path, groups: int, pause_s: float, seed: int) -> None:
-    """All of it."""
-    with tempfile.TemporaryDirectory(prefix="weir-upgrade-") as directory, ExitStack() as stack:
-        nodes = cluster_of(old, Path(directory), free_addresses(NODES), ["--groups", groups, *FLAGS])
-        bucket = stack.enter_context(serving(Path(directory, "bucket")))
+def prepare(nodes: Sequence[Node], kind: Kind, new: Path, home: Path) -> None:
+    """The steps before the first replacement. The settings take effect with each node's next start."""
+    nodes[0].require("cluster", "backup", str(home / "backup"))
+    for node in nodes:
+        node.variables |= {**kind.steps, "WEIR_UPGRADE_AFTER": "0s"}
+        done = run(new, ["config"], env=node.variables)
+        if done.returncode != 0:
+            raise Failure(f"the new program refuses the settings: {done.stderr}")
+
+
+def rehearse(kind: Kind, commands: Mapping[str, Command], old: Path, new: Path, options: argparse.Namespace) -> None:
+    """All of it, for one kind of cluster."""
+    with scratch() as home, ExitStack() as stack:
+        nodes = cluster_of(old, home, free_addresses(NODES), ["--groups", options.groups, *FLAGS])
+        for node in nodes:
+            node.variables["WEIR_WEBHOOK_NETWORKS"] = "loopback"
+        kind.configure(nodes, home)
+        bucket = stack.enter_context(serving(home / "bucket"))
         tier.connect(nodes, bucket, tier.AT_ONCE)
+        port = stack.enter_context(claimed(0))
+        take_webhook = stack.enter_context(receiving(port))
         with running(nodes):
             settle(nodes)
-            applications = stack.enter_context(running_applications(commit, Path(directory, "applications"), nodes))
-            clients = [node.client for node in nodes]
-            load = Load(clients, seed)
-            serve = partial(keep_serving, load, applications, pause_s)
+            kind.admit_clients(nodes[0])
+            load = Load([node.client for node in nodes], kind.headers, options.seed)
+            belongings = Belongings(nodes[0], load.client_per_node(), port.getsockname()[1])
+            applications = stack.enter_context(running_applications(commands, home, nodes, kind.token))
+            load.go_on()
+            serve = partial(keep_serving, load, applications, options.pause)
             during(serve, load, "before")
             wait_for_upload(bucket)
-            split_while_mixed(nodes, load, old, new, groups)
+            prepare(nodes, kind, new, home)
+            split_while_mixed(nodes, load, old, new, options.groups)
             for program, name in ((new, "forth"), (old, "back"), (new, "forth again")):
                 roll(nodes, load, program, name, serve)
                 wait_for_upload(bucket)
             finish(nodes, load, "after the nodes were replaced")
             load.go_on()
-            during(lambda: upgrade(nodes[0]), load, "the cluster version is raised")
-            during(serve, load, "after that")
+            during(belongings.check, load, "before the switch")
+            during(lambda: (upgrade(nodes[0]), serve()), load, "the cluster version is raised")
+            during(lambda: belongings.check_switched(take_webhook), load, "after that")
+            roll(nodes, load, new, "in the new version", serve)
+            during(belongings.check, load, "in the new version, saved offsets are read")
             wait_for_upload(bucket)
             for application in applications:
-                application.finish(nodes)
+                application.finish(load.client_per_node())
             finish(nodes, load, "after the upgrade")
             tier.recall(nodes[0])
             finish(nodes, load, "after the cold tier was recalled")
+            check_joins(kind, nodes[0], home)
 
 
 def programs(options: argparse.Namespace) -> Sequence[Path]:
@@ -190,6 +215,7 @@ def main() -> int:
     parser.add_argument("commit", nargs="?", default="6d426900", help="what to upgrade from (default: %(default)s)")
     parser.add_argument("--old", type=Path, metavar="PROGRAM", help="instead of building the commit's program")
     parser.add_argument("--new", type=Path, metavar="PROGRAM", help="instead of building this work tree")
+    parser.add_argument("--kind", choices=KINDS, help="only this kind of cluster")
     parser.add_argument("--groups", type=int, default=4, help="how many groups the cluster has (default: %(default)s)")
     parser.add_argument(
         "--pause", type=float, default=3, metavar="S", help="load between two steps (default: %(default)s)"
@@ -202,7 +228,11 @@ def main() -> int:
     print(f"from {old} to {new}, seed {options.seed}", flush=True)
     started = time.monotonic()
     try:
-        rehearse(options.commit, old, new, options.groups, options.pause, options.seed)
+        with tempfile.TemporaryDirectory(prefix="weir-") as home:
+            commands = install(options.commit, Path(home, "applications"))
+            for name in [options.kind] if options.kind else KINDS:
+                print(f"the {name} cluster", flush=True)
+                rehearse(KINDS[name], commands, old, new, options)
     except Failure as failure:
         print(f"FAILED: {failure}", file=sys.stderr)
         return 1
