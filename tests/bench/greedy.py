@@ -152,7 +152,9 @@ class Greedy:
         self.hold([self.tenant.head("PUT", f"forks/far-{number}", headers) for number in range(100)])
 
     def trim_inside_large_at_once(self, count: int = 100) -> None:
-        headers = {"Weir-Trim-Before": f"{0:016}_{MAX_BODY - 1:016}", "Content-Length": 0}
+        # Weir returns no offset inside a message, but accepts the tail's tag at every earlier position.
+        tag = self.session.ask("HEAD", "large/0").next_offset.partition("_")[0]
+        headers = {"Weir-Trim-Before": f"{tag:0>16}_{MAX_BODY - 1:016}", "Content-Length": 0}
         self.hold([self.tenant.head("POST", "large/0", headers)] * count)
 
     def subscribe(self) -> None:

@@ -15,7 +15,7 @@ import {
   shows,
   showsMessages,
 } from "./support/browser.mjs"
-import { append, create, encoded, read } from "./support/cluster.mjs"
+import { append, create, encoded, offsetAt, read } from "./support/cluster.mjs"
 
 const range = (from, to) => Array.from({ length: to - from }, (_, index) => from + index)
 const TEXT = { "Content-Type": "text/plain" }
@@ -43,14 +43,14 @@ test("a long stream is followed, paused, paged and entered at an offset", async 
   await page.reload()
   await showsMessages(range(89_800, 89_900))
 
-  await jump("0000000000000000_0000000000006000")
+  await jump(await offsetAt("long", 6000))
   await showsMessages(range(11_000, 11_100))
   await button("Later").click()
   await showsMessages(range(11_100, 11_200))
   await jump("soon")
   await shows("“soon” is not an offset")
 
-  await append("long", undefined, { "Weir-Trim-Before": "0000000000000000_0000000000000060" })
+  await append("long", undefined, { "Weir-Trim-Before": await offsetAt("long", 60) })
   await shows("Earliest offset 60")
   await jump("6")
   await shows(/trimmed/, page.getByRole("alert"))

@@ -3,7 +3,7 @@ import { before, describe } from "node:test"
 import "./support/browser.mjs"
 import { startCluster } from "./support/cluster.mjs"
 
-const ofStreams = ["streams", "messages", "text", "search", "retention"]
+const ofStreams = ["streams", "messages", "offsets", "text", "search", "retention"]
 
 before(() => startCluster())
 for (const name of [...ofStreams, "subscriptions", "usability", "other_sites", "cluster"]) {

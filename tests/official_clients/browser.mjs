@@ -11,6 +11,7 @@ const page = await openPage(executable)
 const write = async (method, url, body, headers = {}) => {
   const response = await fetch(url, { method, body, headers: { "Content-Type": "application/json", ...headers } })
   assert.ok(response.ok, `${method} ${url}: ${response.status}`)
+  return response.headers.get("Stream-Next-Offset")
 }
 
 /** All messages, as the official client gets them in the page, page by page; its error's status where there are none. */
@@ -45,10 +46,10 @@ for (const [how, base] of Object.entries({ directly: direct, "through a caching 
   const [from, to] = [`${base}/${name}`, `${direct}/${name}`]
   await write("PUT", to)
   for (let n = 1; n <= 3; n += 1) {
-    await write("POST", to, JSON.stringify(n))
+    const end = await write("POST", to, JSON.stringify(n))
     const all = Array.from({ length: n }, (_, index) => index + 1)
     assert.deepEqual(await read(from), all)
-    const end = `0000000000000000_${String(2 * n).padStart(16, "0")}`
+    assert.equal(Number(end.split("_")[1]), 2 * n)
     assert.deepEqual(await look(from), [end, end, JSON.stringify(all)])
   }
   await page.reload()

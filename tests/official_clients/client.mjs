@@ -151,7 +151,8 @@ for (const live of [false, "long-poll", "sse"]) {
   await append(handle, range(0, 3))
   assert.deepEqual(await (await handle.stream({ offset: "snapshot", live: false })).json(), range(0, 3))
   const { offset } = await handle.head()
-  const marking = new DurableStream({ ...target, headers: { "Weir-Snapshot": "true" } })
+  const tail = async () => (await handle.head()).offset
+  const marking = new DurableStream({ ...target, headers: { "Weir-Snapshot": "true", "Stream-Expected-Offset": tail } })
   await append(marking, range(3, 4))
   await append(handle, range(4, 5))
   const session = await handle.stream({ offset: "snapshot", live })

@@ -132,10 +132,12 @@ def snapshot():
     """offset=snapshot is the beginning until there is a snapshot. Live reads continue from real offsets."""
     for live in [False, "long-poll", "sse"]:
         name = f"snapshot-{live}"
+        marks = {"Weir-Snapshot": "true"}
         with (
             DurableStream.create(url(name), content_type=JSON) as handle,
-            DurableStream(url(name), content_type=JSON, headers={"Weir-Snapshot": "true"}) as marking,
+            DurableStream(url(name), content_type=JSON, headers=marks) as marking,
         ):
+            marks["Stream-Expected-Offset"] = lambda: handle.head().offset
             append_all(handle, numbers(0, 3))
             assert collect(name, live, "snapshot", 3)[0] == numbers(0, 3)
             offset = handle.head().offset

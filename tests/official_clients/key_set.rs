@@ -29,6 +29,7 @@ use weir_tls::{ClientsTls, ServerFiles};
 const PATIENCE: Duration = Duration::from_secs(40);
 
 const OPERATOR: &str = "the operator's token of this test";
+const ISSUER: &str = "https://login.example";
 
 /// A key of the login service.
 struct Key(KeyPair, &'static str);
@@ -47,7 +48,7 @@ impl Key {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
         let parts = [
             json!({"alg": "EdDSA", "kid": self.1}),
-            json!({"exp": now + 3600, "weir": "read:/"}),
+            json!({"iss": ISSUER, "exp": now + 3600, "weir": "read:/"}),
         ];
         let message = parts.map(|part| BASE64.encode(part.to_string())).join(".");
         format!("{message}.{}", BASE64.encode(self.0.sign(message.as_bytes()).unwrap()))
@@ -142,6 +143,7 @@ fn jwt_validation_follows_key_set_url() {
         ["--sse-max-duration", "1h"],
         ["--auth-jwks", &url],
         ["--auth-jwks-ca", &ca],
+        ["--auth-jwt-issuer", ISSUER],
     ];
     let mut weir = Server::start_with(Storage::Redb, &flags.concat());
     // From the first request on.
@@ -215,7 +217,7 @@ fn key_set_url_may_redirect_from_http_to_https() {
     show(&shown, &[&key]);
     let server = KeyServer::start(0, &authority, &shown);
     let (url, ca) = (redirect(server.url.clone()), authority.text("ca.crt"));
-    let flags = ["--auth", "on", "--auth-jwks", &url, "--auth-jwks-ca", &ca];
+    let flags = ["--auth-jwks", &url, "--auth-jwks-ca", &ca, "--auth-jwt-issuer", ISSUER];
     let weir = Server::start_with(Storage::Memory, &flags);
     assert_eq!(status(&weir, &key), 200, "{}", weir.log());
 }

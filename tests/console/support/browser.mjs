@@ -13,9 +13,15 @@ import { args } from "./options.mjs"
 /** Special to HTML, URLs and shells. */
 export const MARKUP = `<img id=injected src=x onerror=alert(1)> 100%25 ?#&+'"$HOME é`
 export const origin = `http://${nodes[0].admin}`
+/** A host that is not local by its name. The browser finds it on this machine. */
+export const OTHER_SITE = "other.example"
 
 const { chromium } = createRequire(join(args.playwright, "package.json"))("playwright-core")
-const browser = await chromium.launch({ executablePath: args.chromium, timeout: TIMEOUT_MS })
+const browser = await chromium.launch({
+  executablePath: args.chromium,
+  args: [`--host-resolver-rules=MAP ${OTHER_SITE} 127.0.0.1`],
+  timeout: TIMEOUT_MS,
+})
 export const context = await browser.newContext({ permissions: ["clipboard-read", "clipboard-write"] })
 context.setDefaultTimeout(TIMEOUT_MS)
 export const page = await context.newPage()

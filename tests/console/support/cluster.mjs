@@ -66,6 +66,9 @@ export const encoded = (name) => name.split("/").map(encodeURIComponent).join("/
 const streamUrl = (name) => `http://${nodes[0].client}/v1/stream/${encoded(name)}`
 
 export const head = (name) => request(streamUrl(name), "HEAD")
+/** A stream accepts its tail's tag at every earlier position. */
+export const offsetAt = async (name, position) =>
+  (await head(name)).headers.get("Stream-Next-Offset").replace(/\d+$/, String(position).padStart(16, "0"))
 export const create = (name, body, headers) => succeeded(request(streamUrl(name), "PUT", body, headers))
 export const append = (name, body, headers) => succeeded(request(streamUrl(name), "POST", body, headers))
 export const remove = (name) => succeeded(request(streamUrl(name), "DELETE"))
