@@ -6,7 +6,7 @@
 //! it finds a cluster.
 //!
 //! A cluster outgrows its list, and all listed nodes may lose their disks at once. So they also ask the nodes that they
-//! [discover](NodeDescription::discover).
+//! [discover](NodeDescription::discover), and the first one listens for calls from a running cluster.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -151,9 +151,9 @@ pub(crate) async fn bootstrap(description: &NodeDescription, peers: &Arc<Peers>)
     }
 }
 
-/// Checks, before a node forms a cluster alone, that no running cluster has a member at its address. The node may be that member, and
+/// Checks, before a node forms a cluster, that no running cluster has a member at its address. The node may be that member, and
 /// have lost its disk. Never returns if there is such a cluster.
-pub(crate) async fn check_alone(own_address: &str, standing: &Standing) {
+pub(crate) async fn check_vacant(own_address: &str, standing: &Standing) {
     let on_loopback = own_address
         .parse::<SocketAddr>()
         .is_ok_and(|address| address.ip().is_loopback());

@@ -237,7 +237,7 @@ impl Discovery {
     }
 
     /// Checks that no other node of the cluster responds.
-    pub(crate) async fn check_alone(&self) -> Result<(), DiskError> {
+    pub(crate) async fn check_vacant(&self) -> Result<(), DiskError> {
         let responses = self.call_all().await;
         let others = responses.iter().filter_map(|(address, response)| {
             let hello = response.as_ref().ok()?;

@@ -56,7 +56,7 @@ mod upgrade;
 
 pub(crate) use assess::assess;
 pub use bootstrap::BootstrapError;
-pub(crate) use bootstrap::{NodeDescription, VISIT_TIME, bootstrap, check_alone, check_restored};
+pub(crate) use bootstrap::{NodeDescription, VISIT_TIME, bootstrap, check_restored, check_vacant};
 pub use commands::CommandError;
 pub(crate) use commands::Commands;
 pub use discovery::DiskError;

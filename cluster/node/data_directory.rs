@@ -13,7 +13,7 @@ use super::options::{NodeOptions, OpenError, RestoreHook};
 use super::peer_endpoint::NodeState;
 use crate::base::disk::{DiskSpace, META_DIR, MemoryDisk, read};
 use crate::base::history::Files;
-use crate::control::{Identity, Member, MetaGroupState, NodeDescription, bootstrap, check_alone, check_restored};
+use crate::control::{Identity, Member, MetaGroupState, NodeDescription, bootstrap, check_restored, check_vacant};
 use crate::replication::replicas::StorageKind;
 
 /// The data directory, and the identity in it.
@@ -140,8 +140,8 @@ impl DataDirectory {
             .await?;
             return Ok(member);
         }
-        if !member.bootstrap.is_empty() && member.peers.len() == 1 && !self.in_memory {
-            check_alone(description.node.addresses.peer.as_str(), &node.standing).await;
+        if !member.bootstrap.is_empty() && !self.in_memory {
+            check_vacant(description.node.addresses.peer.as_str(), &node.standing).await;
         }
         self.identity.member = Some(member.clone());
         self.save()?;

@@ -311,7 +311,7 @@ impl Opening {
         let journal = journal?;
         data_dir.note_start(member)?;
         if self.force_marker.is_some() {
-            discovery.check_alone().await?;
+            discovery.check_vacant().await?;
         }
         standing.arrive(&discovery.cluster, self.node_state.time.system_time(), member.started);
         let run = run_id(self.node_state.time.system_time(), self.node_state.process.id);

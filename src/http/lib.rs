@@ -6,13 +6,13 @@
 //!
 //! | layer | module | contents |
 //! |---|---|---|
-//! | 8 | `openapi` | the test that generates `openapi.json` from the types of requests and responses |
-//! | 8 | `parsers` | access to the parsers, for their properties |
-//! | 7 | `service` | the steps of every request, and bulk requests |
-//! | 6 | `handlers` | the operations |
-//! | 5 | `state` | what the handlers share |
-//! | 4 | `admission` | whether there is room for a request, its body and its response |
-//! | 3 | `authentication` | who sends a request, and what it may do |
+//! | 9 | `openapi` | the test that generates `openapi.json` from the types of requests and responses |
+//! | 9 | `parsers` | access to the parsers, for their properties |
+//! | 8 | `service` | the steps of every request, and bulk requests |
+//! | 7 | `handlers` | the operations |
+//! | 6 | `state` | what the handlers share |
+//! | 5 | `admission` | whether there is room for a request, its body and its response |
+//! | 4 | `authentication` | who sends a request, and what it may do |
 //! | 3 | `observe` | request ids, metrics, the access log and spans |
 //! | 3 | `settings` | what an operator may set |
 //! | 2 | `request` | routes, names, headers and query parameters, parsed strictly |
@@ -46,7 +46,7 @@ mod settings;
 mod state;
 
 pub use admission::refusals::Refused;
-pub use authentication::callers::{self, Callers};
+pub use authentication::callers;
 pub use authentication::login::{Logins, Policies};
 pub use authentication::token_lease::TokenLease;
 pub use connection::drain::{Drain, Drained};
@@ -62,5 +62,5 @@ pub use response::caching::CacheControl;
 pub use response::reference::Compat;
 pub use service::front_end::FrontEnd;
 pub use service::serve_clients;
-pub use settings::{ResponseLimit, Settings, SettingsError};
+pub use settings::{Callers, ResponseLimit, Settings, SettingsError};
 pub use state::Services;

@@ -5,12 +5,22 @@ use std::time::Duration;
 use thiserror::Error;
 use weir_protocol::name::STREAM_ROOT;
 
-use crate::authentication::callers::Callers;
 use crate::request::public_url::PublicUrl;
 use crate::request::roots::Roots;
 use crate::response::caching::CacheControl;
 use crate::response::cors::Cors;
 use crate::response::reference::Compat;
+
+/// Whom a node serves, on all of its ports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Callers {
+    /// Those whose credentials allow it.
+    Authenticated,
+    /// Those on this machine.
+    Local,
+    /// All that reach it.
+    Anybody,
+}
 
 /// The front end's settings.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use crate::history::History;
 ///
 /// As text an offset is the tag, `_`, and the position, each in 16 decimal digits. With this fixed width the order of a
 /// stream's offsets is that of their texts, and no offset equals a sentinel (`-1`, `now`).
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct Offset {
     position: u64,
     /// [`NO_TAG`] if it has none. An `Option` would make every offset half as large again.
@@ -147,6 +147,15 @@ impl Ord for Offset {
 impl Hash for Offset {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.position.hash(state);
+    }
+}
+
+impl fmt::Debug for Offset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.tag() {
+            None | Some(0) => write!(f, "Offset({})", self.position),
+            Some(tag) => write!(f, "Offset({tag}_{})", self.position),
+        }
     }
 }
 

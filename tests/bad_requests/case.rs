@@ -157,3 +157,9 @@ pub(super) fn put(target: &str, headers: &[(&str, &str)]) -> Vec<u8> {
 pub(super) fn append(headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Vec<u8> {
     request("POST", &stream("text"), headers, body)
 }
+
+/// The offset at a position, with the tag of a stream's tail.
+pub(super) fn offset(weir: &Server, name: &str, position: u64) -> String {
+    let tail = weir_test_kit::requests::header(&weir.send("HEAD", name, &[], ""), "stream-next-offset");
+    format!("{}_{position:016}", &tail[..16])
+}

@@ -1,11 +1,13 @@
 //! Well-formed requests that contradict the stored state.
 
-use super::case::{Case, JSON, TEXT, append, put, request, stream};
+use weir_test_kit::server::Server;
 
-pub(super) fn cases() -> Vec<Case> {
+use super::case::{Case, JSON, TEXT, append, offset, put, request, stream};
+
+pub(super) fn cases(weir: &Server) -> Vec<Case> {
     let mut cases = producers();
     cases.extend(streams());
-    cases.extend(forks());
+    cases.extend(forks(weir));
     cases.extend(preconditions());
     cases
 }
@@ -139,13 +141,14 @@ fn streams() -> Vec<Case> {
     ]
 }
 
-fn forks() -> Vec<Case> {
+fn forks(weir: &Server) -> Vec<Case> {
     const START: (&str, &str) = ("Stream-Fork-Offset", "0000000000000000_0000000000000000");
     let fork = |name: &str, headers: &[(&str, &str)], status, code| {
         Case::problem(name, request("PUT", &stream("new"), headers, ""), status, code)
     };
     let from = |name: &'static str| ("Stream-Forked-From", name);
-    let at = |text: &'static str| ("Stream-Fork-Offset", text);
+    let at = |text| ("Stream-Fork-Offset", text);
+    let inside = offset(weir, "json", 3);
     let (text, json, empty) = (
         from("/v1/stream/text"),
         from("/v1/stream/json"),
@@ -175,7 +178,7 @@ fn forks() -> Vec<Case> {
         fork("fork: beyond the tail", &[text, beyond], 400, "fork-offset-beyond-tail"),
         fork(
             "fork: inside a message",
-            &[json, at("0000000000000000_0000000000000003")],
+            &[json, at(&inside)],
             400,
             "fork-offset-invalid",
         ),

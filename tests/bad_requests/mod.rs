@@ -87,9 +87,9 @@ fn refuses_all(weir: &Server) {
     let slow = slow::cases();
     let quick: Vec<Case> = [
         names::cases(),
-        reads::cases(),
+        reads::cases(weir),
         headers::cases(),
-        conditions::cases(),
+        conditions::cases(weir),
         bodies::cases(),
         framing::cases(),
         http2::cases(),

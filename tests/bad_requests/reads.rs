@@ -1,15 +1,17 @@
 //! Offsets and the other query parameters.
 
-use super::case::{Case, get, request, stream};
+use weir_test_kit::server::Server;
 
-pub(super) fn cases() -> Vec<Case> {
-    let mut cases = offsets();
+use super::case::{Case, get, offset, request, stream};
+
+pub(super) fn cases(weir: &Server) -> Vec<Case> {
+    let mut cases = offsets(weir);
     cases.extend(queries());
     cases.extend(consistency());
     cases
 }
 
-fn offsets() -> Vec<Case> {
+fn offsets(weir: &Server) -> Vec<Case> {
     let texts = [
         ("empty", ""),
         ("a plain number", "0"),
@@ -23,7 +25,7 @@ fn offsets() -> Vec<Case> {
         ("one digit too few", "0000000000000000_000000000000000"),
         ("one digit too many", "0000000000000000_00000000000000000"),
         ("another separator", "0000000000000000-0000000000000000"),
-        ("a read sequence that is not zero", "0000000000000001_0000000000000000"),
+        ("a letter in the tag", "000000000000000a_0000000000000000"),
         ("a letter in the position", "0000000000000000_000000000000000a"),
         ("a sign in the position", "0000000000000000_-000000000000001"),
         ("a digit of another script", "0000000000000000_000000000000000%D9%A1"),
@@ -37,8 +39,8 @@ fn offsets() -> Vec<Case> {
             Case::problem(format!("offset: {name}"), get(&target), 400, "invalid-offset")
         })
         .collect();
-    let at = |name: &str, position: &str, code| {
-        let target = format!("{}?offset=0000000000000000_{position}", stream(name));
+    let at = |name: &str, position: u64, code| {
+        let target = format!("{}?offset={}", stream(name), offset(weir, name, position));
         Case::problem(
             format!("offset: {code} in {name} at {position}"),
             get(&target),
@@ -47,15 +49,27 @@ fn offsets() -> Vec<Case> {
         )
     };
     cases.extend([
-        at("text", "0000000000000099", "offset-beyond-tail"),
-        at("text", "9999999999999999", "offset-beyond-tail"),
-        at("empty", "0000000000000001", "offset-beyond-tail"),
-        at("json", "0000000000000003", "invalid-offset"),
+        at("text", 99, "offset-beyond-tail"),
+        at("text", 9_999_999_999_999_999, "offset-beyond-tail"),
+        Case::problem(
+            "offset: of another stream",
+            get(&format!("{}?offset={}", stream("empty"), offset(weir, "text", 1))),
+            410,
+            "offset-gone",
+        ),
+        Case::problem(
+            "before: without tail",
+            get(&format!("{}?before=now", stream("text"))),
+            400,
+            "invalid-query",
+        ),
+        at("json", 3, "invalid-offset"),
         Case::problem(
             "offset: beyond the tail, long-poll",
             get(&format!(
-                "{}?live=long-poll&offset=0000000000000000_0000000000000099",
-                stream("text")
+                "{}?live=long-poll&offset={}",
+                stream("text"),
+                offset(weir, "text", 99)
             )),
             400,
             "offset-beyond-tail",
@@ -63,8 +77,9 @@ fn offsets() -> Vec<Case> {
         Case::problem(
             "offset: beyond the tail, SSE",
             get(&format!(
-                "{}?live=sse&offset=0000000000000000_0000000000000099",
-                stream("text")
+                "{}?live=sse&offset={}",
+                stream("text"),
+                offset(weir, "text", 99)
             )),
             400,
             "offset-beyond-tail",

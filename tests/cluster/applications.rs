@@ -10,8 +10,8 @@ use weir_test_kit::paths::scratch;
 use weir_test_kit::proxy::{Fate, Proxy};
 use weir_test_kit::wait::eventually;
 
-use super::operator::{admin, append, command, create, read_from, stream};
-use super::retention::{JSON, TEXT, assert_problem, document, get, offset, post_policy, send, set_policy, trim};
+use super::operator::{admin, append, command, create, offset, position, read_from, stream};
+use super::retention::{JSON, TEXT, assert_problem, document, get, post_policy, send, set_policy, trim};
 use super::tier::fork;
 
 const SNAPSHOT: (&str, &str) = ("weir-snapshot", "true");
@@ -47,11 +47,11 @@ fn snapshots_lists_policies_survive_split_and_restore() {
     empty_streams_are_deleted(&cluster);
 }
 
-fn pointer(url: &str) -> Option<String> {
+fn pointer(url: &str) -> Option<usize> {
     let response = send(Method::HEAD, url, &[], "");
     assert_eq!(response.status(), 200);
     let pointer = response.headers().get("stream-snapshot-offset");
-    pointer.map(|pointer| pointer.to_str().unwrap().to_owned())
+    pointer.map(position)
 }
 
 fn write_snapshots(cluster: &Cluster) {
@@ -59,13 +59,18 @@ fn write_snapshots(cluster: &Cluster) {
     assert_problem(send(Method::PUT, &url, &[TEXT, SNAPSHOT], "old "), "invalid-header");
     create(&url, "old ");
     assert_eq!(read_from(&url, "snapshot"), ("old ".to_owned(), None));
+    let tail = offset(&url, 4);
+    let expected = ("stream-expected-offset", tail.as_str());
     for (headers, body, slug) in [
         ([TEXT, ("weir-snapshot", "maybe")], "x", "invalid-header"),
         ([("stream-closed", "true"), SNAPSHOT], "", "empty-body"),
         ([("weir-trim-before", "now"), SNAPSHOT], "", "invalid-header"),
         ([JSON, SNAPSHOT], "1", "content-type-mismatch"),
     ] {
-        assert_problem(send(Method::POST, &url, &headers, body), slug);
+        assert_problem(
+            send(Method::POST, &url, &[&headers[..], &[expected]].concat(), body),
+            slug,
+        );
     }
     assert_eq!(pointer(&url), None);
     let producer = [("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
@@ -73,7 +78,7 @@ fn write_snapshots(cluster: &Cluster) {
         send(
             Method::POST,
             &url,
-            &[&[TEXT, SNAPSHOT], &producer[..]].concat(),
+            &[&[TEXT, SNAPSHOT, expected], &producer[..]].concat(),
             "state ",
         )
         .status()
@@ -90,10 +95,10 @@ fn write_snapshots(cluster: &Cluster) {
 
 fn assert_snapshots(cluster: &Cluster, node: usize) {
     let url = stream(cluster, node, "log");
-    assert_eq!(pointer(&url), Some(offset(4)));
+    assert_eq!(pointer(&url), Some(4));
     for query in ["offset=snapshot", "offset=snapshot&live=long-poll"] {
         let response = get(&url, query);
-        assert_eq!(response.headers()["stream-snapshot-offset"], offset(4));
+        assert_eq!(response.headers()["stream-snapshot-offset"], offset(&url, 4));
         // The same URL has other data after the next snapshot.
         assert!(
             !response.headers()["cache-control"]
@@ -116,11 +121,12 @@ fn assert_snapshots(cluster: &Cluster, node: usize) {
 
 fn trims_clear_the_pointer(cluster: &Cluster) {
     let url = stream(cluster, 2, "log");
-    assert_eq!(trim(&url, &offset(4)).status(), 204);
-    assert_eq!(pointer(&url), Some(offset(4)));
-    assert_eq!(trim(&url, &offset(10)).status(), 204);
-    assert_eq!((pointer(&url), read_from(&url, "snapshot").0), (None, "new".to_owned()));
-    assert_eq!(pointer(&stream(cluster, 0, "late/0")), Some(offset(4)));
+    assert_eq!(trim(&url, &offset(&url, 4)).status(), 204);
+    assert_eq!(pointer(&url), Some(4));
+    assert_eq!(trim(&url, &offset(&url, 10)).status(), 204);
+    assert_eq!(pointer(&url), None);
+    assert_problem(get(&url, "offset=snapshot"), "offset-trimmed");
+    assert_eq!(pointer(&stream(cluster, 0, "late/0")), Some(4));
 }
 
 fn write_chats(cluster: &Cluster) {

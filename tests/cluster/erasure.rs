@@ -14,9 +14,9 @@ use weir_test_kit::s3::{Fault, S3};
 use weir_test_kit::wait::eventually;
 
 use super::operator::{
-    append, assert_holds, client, command, create, delete, follow, metric, noise, status, stream, text,
+    append, assert_holds, client, command, create, delete, follow, metric, noise, offset, status, stream, text,
 };
-use super::tier::{fork, offset, wait_until_tiered};
+use super::tier::{fork, wait_until_tiered};
 
 /// Valid in names, content types and headers.
 pub(super) const GONE: &str = "zqgone";
@@ -112,7 +112,7 @@ fn drop_data(cluster: &Cluster, prefix: &str) {
     (0..4).for_each(|number| delete(&url(&format!("deleted-{number}"))));
     let trim = client()
         .post(url("trimmed"))
-        .header("weir-trim-before", offset(GONE.len()));
+        .header("weir-trim-before", offset(&url("trimmed"), GONE.len()));
     assert_eq!(trim.send().unwrap().status(), 204);
     delete(&url("fork"));
 }

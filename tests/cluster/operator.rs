@@ -7,7 +7,7 @@ use serde_json::Value;
 use weir_test_kit::cluster::Cluster;
 use weir_test_kit::printed::Printed;
 use weir_test_kit::process::program;
-use weir_test_kit::requests::http;
+use weir_test_kit::requests::{http, succeed};
 
 pub(super) fn client() -> Client {
     http().build().unwrap()
@@ -111,6 +111,19 @@ pub(super) fn read_from(url: &str, offset: &str) -> (String, Option<String>) {
             return (data, None);
         }
     }
+}
+
+/// The offset at a position, with the tag of the stream's tail.
+#[track_caller]
+pub(super) fn offset(url: &str, position: usize) -> String {
+    let head = succeed("HEAD", url, &[], "");
+    let tag = &head.headers()["stream-next-offset"].to_str().unwrap()[..16];
+    format!("{tag}_{position:016}")
+}
+
+/// The position of an offset.
+pub(super) fn position(offset: impl AsRef<[u8]>) -> usize {
+    str::from_utf8(&offset.as_ref()[17..]).unwrap().parse().unwrap()
 }
 
 #[track_caller]

@@ -18,9 +18,9 @@ use weir_test_kit::wait::eventually;
 
 use super::history::copy_dir;
 use super::operator::{
-    admin, append, assert_holds, client, command, create, delete, metric, noise, read_from, status, stream,
+    admin, append, assert_holds, client, command, create, delete, metric, noise, offset, read_from, status, stream,
 };
-use super::tier::{fork, offset, usage, wait_until_tiered};
+use super::tier::{fork, usage, wait_until_tiered};
 
 /// The JSON on stdout, whether the command has succeeded or not.
 pub(super) fn json_of(said: Result<String, String>) -> Value {
@@ -61,7 +61,7 @@ pub(super) fn now() -> String {
 }
 
 pub(super) fn trim(url: &str, position: usize) {
-    let request = client().post(url).header("weir-trim-before", offset(position));
+    let request = client().post(url).header("weir-trim-before", offset(url, position));
     assert!(request.send().unwrap().status().is_success());
 }
 
@@ -530,7 +530,12 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     write(
         "POST",
         "json",
-        &[json_type, ("weir-snapshot", "true"), ("stream-closed", "true")],
+        &[
+            json_type,
+            ("weir-snapshot", "true"),
+            ("stream-expected-offset", &offset(&url("json"), 13)),
+            ("stream-closed", "true"),
+        ],
         "[3, 4]",
     );
     write(
@@ -546,7 +551,16 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     fork(&url("fork"), "chat/text", 3, 1);
     append(&url("fork"), "own");
     write("PUT", "state", &[json_type], "");
-    write("POST", "state", &[json_type, ("weir-snapshot", "true")], "[1, 2]");
+    write(
+        "POST",
+        "state",
+        &[
+            json_type,
+            ("weir-snapshot", "true"),
+            ("stream-expected-offset", &offset(&url("state"), 0)),
+        ],
+        "[1, 2]",
+    );
     create(&stream(&cluster, 0, "other"), "untouched");
     add_point(&cluster, series);
     let plain = home.path().join("plain");

@@ -8,15 +8,13 @@ use weir_test_kit::paths::scratch;
 use weir_test_kit::process::program;
 use weir_test_kit::wait::eventually;
 
-use super::operator::{admin, append, assert_holds, client, command, create, delete, read_from, stream};
+use super::operator::{
+    admin, append, assert_holds, client, command, create, delete, offset, position, read_from, stream,
+};
 
 pub(super) const JSON: (&str, &str) = ("content-type", "application/json");
 pub(super) const TEXT: (&str, &str) = ("content-type", "text/plain");
 const EARLIEST: &str = "stream-earliest-offset";
-
-pub(super) fn offset(position: usize) -> String {
-    format!("0000000000000000_{position:016}")
-}
 
 pub(super) fn send(method: Method, url: &str, headers: &[(&str, &str)], body: &str) -> Response {
     let request = client().request(method, url).body(body.to_owned());
@@ -40,9 +38,9 @@ pub(super) fn document(response: Response) -> Value {
 }
 
 #[track_caller]
-fn assert_earliest(response: &Response, status: u16, position: usize) {
+fn assert_earliest(response: &Response, status: u16, earliest: usize) {
     assert_eq!(response.status(), status);
-    assert_eq!(response.headers()[EARLIEST], offset(position));
+    assert_eq!(position(&response.headers()[EARLIEST]), earliest);
 }
 
 #[track_caller]
@@ -86,8 +84,8 @@ fn reads_begin_with_what_remains(cluster: &Cluster) {
         );
     }
     assert_eq!(send(Method::PUT, &url, &[JSON], "[11,22,33]").status(), 201);
-    assert_problem(trim(&url, &offset(4)), "invalid-offset");
-    assert_problem(trim(&url, &offset(10)), "offset-beyond-tail");
+    assert_problem(trim(&url, &offset(&url, 4)), "invalid-offset");
+    assert_problem(trim(&url, &offset(&url, 10)), "offset-beyond-tail");
     for (method, header, body, slug) in [
         (Method::DELETE, JSON, "", "invalid-header"),
         (Method::POST, JSON, "44", "invalid-header"),
@@ -99,7 +97,7 @@ fn reads_begin_with_what_remains(cluster: &Cluster) {
     }
     assert!(!get(&url, "").headers().contains_key(EARLIEST));
     for before in [3, 1] {
-        assert_earliest(&trim(&url, &offset(before)), 204, 3);
+        assert_earliest(&trim(&url, &offset(&url, before)), 204, 3);
     }
     send(Method::POST, &url, &[("stream-closed", "true")], "");
     for url in (0..NODES).map(|node| stream(cluster, node, "json")) {
@@ -116,7 +114,7 @@ fn reads_begin_with_what_remains(cluster: &Cluster) {
             assert!(response.text().unwrap().contains("[22,33]"), "{query}");
         }
         for live in ["false", "long-poll", "sse"] {
-            let response = get(&url, &format!("offset={}&live={live}", offset(0)));
+            let response = get(&url, &format!("offset={}&live={live}", offset(&url, 0)));
             assert_earliest(&response, 410, 3);
             assert_problem(response, "offset-trimmed");
         }
@@ -134,9 +132,9 @@ fn reads_begin_with_what_remains(cluster: &Cluster) {
         "cdef",
     );
     assert_holds(&url, "abcdef");
-    assert_earliest(&trim(&url, &offset(4)), 204, 2);
+    assert_earliest(&trim(&url, &offset(&url, 4)), 204, 2);
     for from in [2, 3] {
-        assert_eq!(read_from(&url, &offset(from)), ("cdef".to_owned(), None));
+        assert_eq!(read_from(&url, &offset(&url, from)), ("cdef".to_owned(), None));
     }
 }
 
@@ -150,19 +148,19 @@ fn forks_keep_their_prefix(cluster: &Cluster) {
             &url(number),
             &[
                 ("stream-forked-from", "tree/source"),
-                ("stream-fork-offset", &offset(at)),
+                ("stream-fork-offset", &offset(&source, at)),
             ],
             "+",
         )
     };
     for number in 0..8 {
         assert_eq!(fork(number, number + 2).status(), 201);
-        trim(&source, &offset(number + 1));
+        trim(&source, &offset(&source, number + 1));
         assert_earliest(&fork(number + 1, number), 410, number + 1);
     }
     for number in 0..8 {
         assert_holds(&url(number), &format!("{}+", &digits[number..number + 2]));
-        trim(&url(number), &offset(number + 1));
+        trim(&url(number), &offset(&url(number), number + 1));
         assert_holds(&url(number), &format!("{}+", number + 1));
         delete(&url(number));
     }
@@ -180,7 +178,7 @@ fn slow_readers_are_told(cluster: &Cluster) {
     trim(&url, "now");
     let last = format!(
         "event: trimmed\ndata:{}\n\n",
-        json!({"streamEarliestOffset": offset(megabytes << 20)})
+        json!({"streamEarliestOffset": offset(&url, megabytes << 20)})
     );
     assert!(live.text().unwrap().ends_with(&last));
     assert!(catch_up.bytes().is_err());
@@ -208,7 +206,7 @@ fn subscriptions_go_on(cluster: &Cluster) {
     eventually("the wake is announced", || {
         read_from(&wakes, "-1").0.contains("workers")
     });
-    trim(&url, &offset(2));
+    trim(&url, &offset(&url, 2));
     let claim = || {
         document(send(
             Method::POST,
@@ -218,12 +216,12 @@ fn subscriptions_go_on(cluster: &Cluster) {
         ))
     };
     let wake = claim();
-    assert_eq!(wake["streams"][0]["acked_offset"], offset(2));
+    assert_eq!(wake["streams"][0]["acked_offset"], offset(&url, 2));
     assert_eq!(wake["streams"][0]["trimmed_bytes"], 2);
 
     // The worker has read up to 4 when a trim overtakes it.
-    trim(&url, &offset(6));
-    let acks = json!([{"stream": "jobs", "offset": offset(4)}]);
+    trim(&url, &offset(&url, 6));
+    let acks = json!([{"stream": "jobs", "offset": offset(&url, 4)}]);
     let ack = json!({"wake_id": wake["wake_id"], "generation": wake["generation"], "acks": acks, "done": true});
     let token = format!("Bearer {}", wake["token"].as_str().unwrap());
     let acked = send(
@@ -233,7 +231,7 @@ fn subscriptions_go_on(cluster: &Cluster) {
         &ack.to_string(),
     );
     assert_eq!(acked.status(), 200);
-    assert_eq!(claim()["streams"][0]["acked_offset"], offset(6));
+    assert_eq!(claim()["streams"][0]["acked_offset"], offset(&url, 6));
 }
 
 fn quotas_refuse_only_new_data(cluster: &Cluster) {

@@ -52,7 +52,7 @@ fn auth_is_turned_on_required_and_turned_off_node_by_node() {
     let [file, other_file] = ["token", "other"].map(|name| dir.path().join(name));
     fs::write(&file, TOKEN).unwrap();
     fs::write(&other_file, TOKEN.repeat(2)).unwrap();
-    let on = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
+    let on = ["--auth-token-file", file.to_str().unwrap()];
     let s3 = S3::start();
     let tier_url = s3.url("tier");
     let flags = ["--groups", "1", "--tier-url", &tier_url, "--tier-after", "1s"];
@@ -71,27 +71,17 @@ fn auth_is_turned_on_required_and_turned_off_node_by_node() {
     eventually("it is recorded", || status(&cluster)["requires_auth"] == true);
     assert!(command(&cluster, 0, &["add"]).unwrap().contains(&on.join(" ")));
 
-    restart(
-        &mut cluster,
-        2,
-        &["--auth", "on", "--auth-token-file", other_file.to_str().unwrap()],
-    );
-    eventually("the secret differs", || {
-        status(&cluster)["differing_settings"]["auth_token_file"] == "one secret on nodes 1, 2; another on node 3"
-    });
-    eventually("it is ready all the same", || admin(&cluster, 2, "/readyz").0 == 200);
-
     declare(Injected::Fault);
+    restart(&mut cluster, 2, &["--auth-token-file", other_file.to_str().unwrap()]);
+    eventually("it is no member", || status(&cluster)["silent_nodes"] == json!([3]));
+    assert_eq!(admin(&cluster, 2, "/readyz").0, 503);
+
     restart(&mut cluster, 2, &[]);
     assert_eq!(read(&cluster, 2), 503);
     for path in ["/v1/cluster", "/v1/node", "/v1/stream/private", "/metrics", "/readyz"] {
         let (code, body) = admin(&cluster, 2, path);
         assert!(code == 503 && body.contains("no authentication"), "{path}: {body}");
     }
-    assert_eq!(
-        status(&cluster)["differing_settings"]["auth"],
-        "on on nodes 1, 2; off on node 3"
-    );
     assert_eq!(status(&cluster)["settled"], false);
 
     let backup = dir.path().join("backup");
@@ -110,17 +100,21 @@ fn auth_is_turned_on_required_and_turned_off_node_by_node() {
     assert_printed_start_works(&cluster, backup, &tier_url, &file);
 }
 
-/// The first node does not start without it, and the others serve nobody.
+/// The first node does not start without it, and the others cannot join.
 fn assert_restored_nodes_need_auth(cluster: &mut Cluster, token_file: &Path) {
     [1, 2].into_iter().for_each(|node| cluster.spawn(node));
     assert_eq!(cluster.start_with(0, &[]), Some(12));
     let log = fs::read_to_string(cluster.log_path(0)).unwrap();
-    let advice = Printed::flag(&log, "--auth on", 3).fill("FILE", token_file);
+    let advice = Printed::flag(&log, "--auth-token-file", 1).fill("FILE", token_file);
     assert_eq!(cluster.start_with(0, &advice.args()), None);
-    cluster.wait_until_serving(1);
-    let read = |node| client().get(stream(cluster, node, "private")).send().unwrap();
-    assert_eq!(read(0).status(), 401);
-    assert!(read(1).text().unwrap().contains("no authentication"));
+    let read = |node| client().get(stream(cluster, node, "private")).send();
+    assert_eq!(read(0).unwrap().status(), 401);
+    eventually("it says why it waits", || {
+        fs::read_to_string(cluster.log_path(1))
+            .unwrap()
+            .contains("the same auth_token_file")
+    });
+    assert!(read(1).is_err());
 }
 
 /// Restores with the command, and runs the node on the ports of the stopped cluster's first.
@@ -149,14 +143,9 @@ fn assert_printed_start_works(cluster: &Cluster, backup: &str, tier_url: &str, t
     assert_eq!(read().send().unwrap().status(), 401);
     assert_eq!(read().bearer_auth(TOKEN).send().unwrap().text().unwrap(), "secret");
     let joining = follow(cluster, 0, &Printed::find(&said, "weir cluster add")).unwrap();
-    assert!(joining.contains("--auth on") && joining.contains(tier_url), "{joining}");
+    assert!(
+        joining.contains("--auth-token-file") && joining.contains(tier_url),
+        "{joining}"
+    );
     drop(node);
-
-    // From then on, it may do without, as any sole node.
-    let _node = start(Printed::find(said.split(" --auth on").next().unwrap(), "weir serve"));
-    let status = || command(cluster, 0, &["status"]).unwrap();
-    let warned = status();
-    assert!(warned.contains("serves everybody"), "{warned}");
-    follow(cluster, 0, &Printed::find(&warned, "weir cluster auth optional")).unwrap();
-    assert!(!status().contains("serves everybody"));
 }

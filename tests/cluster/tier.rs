@@ -18,12 +18,9 @@ use weir_test_kit::seeded;
 use weir_test_kit::wait::eventually;
 
 use super::operator::{
-    admin, append, assert_holds, client, command, create, delete, follow, metric, status, stream, text,
+    admin, append, assert_holds, client, command, create, delete, follow, metric, offset, position, status, stream,
+    text,
 };
-
-pub(super) fn offset(position: usize) -> String {
-    format!("0000000000000000_{position:016}")
-}
 
 pub(super) fn tier(cluster: &Cluster, field: &str) -> u64 {
     status(cluster, 0)["tier"][field].as_u64().unwrap()
@@ -49,7 +46,11 @@ pub(super) fn fork(url: &str, source: &str, position: usize, sub_offset: usize) 
     let request = client()
         .put(url)
         .header("stream-forked-from", format!("/v1/stream/{source}"));
-    let request = request.header("stream-fork-offset", offset(position));
+    let (root, _) = url.split_once("/v1/stream/").unwrap();
+    let request = request.header(
+        "stream-fork-offset",
+        offset(&format!("{root}/v1/stream/{source}"), position),
+    );
     assert_eq!(
         request
             .header("stream-fork-sub-offset", sub_offset)
@@ -129,10 +130,16 @@ fn responses_are_identical_from_bucket_and_after_recall() {
     }
     delete(&url(&cluster, "small-39"));
     let queries = names.iter().map(|name| format!("{name}?offset=-1")).chain([
-        format!("large?offset={}", offset(3 << 20)),
-        format!("large?offset={}&live=long-poll", offset((3 << 20) + 200_000)),
-        format!("json?offset={}&max_bytes=70", offset(7 * 20_000)),
-        format!("json?offset={}", offset(3)),
+        format!("large?offset={}", offset(&url(&cluster, "large"), 3 << 20)),
+        format!(
+            "large?offset={}&live=long-poll",
+            offset(&url(&cluster, "large"), (3 << 20) + 200_000)
+        ),
+        format!(
+            "json?offset={}&max_bytes=70",
+            offset(&url(&cluster, "json"), 7 * 20_000)
+        ),
+        format!("json?offset={}", offset(&url(&cluster, "json"), 3)),
     ]);
     let expected = Vec::from_iter(queries.map(|query| (response(&url(&cluster, &query)), query)));
     let assert_same = |cluster: &Cluster, node: usize| {
@@ -373,9 +380,9 @@ fn reads_of_local_bytes_bypass_bucket() {
     }
     // An offset inside a message stands for all of it.
     for query in [
-        offset(3),
-        offset(4),
-        offset(3) + "&live=long-poll",
+        offset(&url("binary"), 3),
+        offset(&url("binary"), 4),
+        offset(&url("binary"), 3) + "&live=long-poll",
         "-1&tail=2".to_owned(),
     ] {
         assert_eq!(read(&format!("binary?offset={query}")), "newnewer");
@@ -384,7 +391,10 @@ fn reads_of_local_bytes_bypass_bucket() {
     post("chat", JSON, "[4,5,6,7]");
     assert_eq!(read("chat?offset=-1&tail=4"), "[4,5,6,7]");
     assert_eq!(read("chat?offset=-1&tail=2&live=long-poll"), "[6,7]");
-    assert_eq!(read(&format!("chat?offset=-1&tail=2&before={}", offset(10))), "[4,5]");
+    assert_eq!(
+        read(&format!("chat?offset=-1&tail=2&before={}", offset(&url("chat"), 10))),
+        "[4,5]"
+    );
     // Some are in their source's group, and some are not.
     for number in 0..4 {
         let (of_chat, of_binary) = (format!("chat-{number}"), format!("binary-{number}"));
@@ -393,20 +403,25 @@ fn reads_of_local_bytes_bypass_bucket() {
         assert_eq!(read(&format!("{of_chat}?offset=-1&tail=3")), "[4,5,8]");
         fork(&url(&of_binary), "binary", 3, 0);
         post(&of_binary, BINARY, "own");
-        assert_eq!(read(&format!("{of_binary}?offset={}", offset(3))), "own");
+        assert_eq!(
+            read(&format!("{of_binary}?offset={}", offset(&url("binary"), 3))),
+            "own"
+        );
     }
     let close = client().post(url("binary")).header("stream-closed", "true");
     assert_eq!(close.send().unwrap().status(), 204);
-    assert!(read(&format!("binary?offset={}&live=sse", offset(3))).contains("bmV3bmV3ZXI="));
+    assert!(read(&format!("binary?offset={}&live=sse", offset(&url("binary"), 3))).contains("bmV3bmV3ZXI="));
     assert_eq!(response(&url("chat?offset=-1&tail=5")).0, 503, "this one is tiered");
 
-    let trim = client().post(url("chat")).header("weir-trim-before", offset(6));
+    let trim = client()
+        .post(url("chat"))
+        .header("weir-trim-before", offset(&url("chat"), 6));
     assert_eq!(trim.send().unwrap().status(), 204);
     post("limited", JSON, &format!("[{}]", ["100"; 500].join(",")));
     eventually("the size limit trims", || {
         let head = client().head(url("limited")).send().unwrap();
         let earliest = head.headers().get("stream-earliest-offset");
-        earliest.is_some_and(|earliest| earliest.to_str().unwrap() > offset(1000).as_str())
+        earliest.is_some_and(|earliest| position(earliest) > 1000)
     });
 }
 
@@ -434,7 +449,7 @@ fn objects_are_freed_and_restored_cluster_keeps_its_own() {
     delete(&stream(&cluster, 0, "deleted"));
     let trim = client()
         .post(stream(&cluster, 0, "trimmed"))
-        .header("weir-trim-before", offset(data.len()));
+        .header("weir-trim-before", offset(&stream(&cluster, 0, "trimmed"), data.len()));
     assert!(trim.send().unwrap().status().is_success());
     eventually("what is left is repacked", || {
         tier(&cluster, "object_bytes") < 2 * data.len() as u64 + 1000

@@ -13,9 +13,9 @@ use weir_test_kit::s3::{Fault, S3};
 use weir_test_kit::wait::eventually;
 
 use super::operator::{
-    append, assert_holds, client, command, create, delete, follow, metric, read_from, status, stream,
+    append, assert_holds, client, command, create, delete, follow, metric, offset, read_from, status, stream,
 };
-use super::tier::{offset, restart_all, tier, usage, wait_until_tiered};
+use super::tier::{restart_all, tier, usage, wait_until_tiered};
 use super::tier_loss::content;
 
 /// The keys of the groups' objects, without those of the nodes' checks.
@@ -257,8 +257,9 @@ fn forced_survivor_reads_rest_of_block_after_missed_trim() {
     cluster.stop(0);
     let known = objects(&s3, "tier");
     let originals = s3.bucket().objects.clone();
+    let rest = offset(&stream(&cluster, 1, "a"), 9);
     let trim = client().post(stream(&cluster, 1, "a"));
-    assert_eq!(trim.header("weir-trim-before", offset(9)).send().unwrap().status(), 204);
+    assert_eq!(trim.header("weir-trim-before", &rest).send().unwrap().status(), 204);
     // A backup cuts the block.
     let backup = scratch();
     command(&cluster, 1, &["backup", backup.path().to_str().unwrap()]).unwrap();
@@ -273,12 +274,12 @@ fn forced_survivor_reads_rest_of_block_after_missed_trim() {
     assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
     let url = stream(&cluster, 0, "a");
     eventually("the rest is readable, and never called lost", || {
-        let (data, error) = read_from(&url, &offset(9));
+        let (data, error) = read_from(&url, &rest);
         assert!(!error.unwrap_or_default().contains("data-damaged"));
         data == "<rest>"
     });
     let error = read_from(&url, "-1").1.unwrap();
-    assert!(error.contains("data-damaged") && error.contains(&offset(9)), "{error}");
+    assert!(error.contains("data-damaged") && error.contains(&rest), "{error}");
     s3.bucket().objects.extend(originals);
     command(&cluster, 0, &["scrub"]).unwrap();
     assert_holds(&url, "<trimmed><rest>");

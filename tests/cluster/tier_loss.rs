@@ -6,6 +6,7 @@ use std::thread::{self, sleep};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use weir_protocol::Offset;
 use weir_test_kit::alarms::{Injected, declare};
 use weir_test_kit::cluster::{Cluster, NODES};
 use weir_test_kit::paths::scratch;
@@ -15,9 +16,9 @@ use weir_test_kit::s3::{Fault, S3};
 use weir_test_kit::wait::eventually;
 
 use super::operator::{
-    append, assert_holds, client, command, create, delete, follow, metric, noise, read_from, status, stream,
+    append, assert_holds, client, command, create, delete, follow, metric, noise, offset, read_from, status, stream,
 };
-use super::tier::{fork, offset, restart_all, tier, usage, wait_until_tiered};
+use super::tier::{fork, restart_all, tier, usage, wait_until_tiered};
 
 /// Changes the objects that contain `marker`. `None` deletes one.
 pub(super) fn change_objects(s3: &S3, marker: &str, change: impl Fn(Vec<u8>, usize) -> Option<Vec<u8>>) {
@@ -93,8 +94,8 @@ fn scrub_reports_lost_objects_and_backup_restores_them() {
     let said = command(&cluster, 2, &["scrub"]).unwrap_err();
     let range = format!(
         "from offset {} to {}",
-        offset(0),
-        offset(content("late", 1_500_000).len())
+        Offset::ZERO,
+        offset(&url(&cluster, "late"), content("late", 1_500_000).len())
     );
     assert!(
         names.iter().all(|name| said.contains(name)) && said.contains(&range),
@@ -221,7 +222,7 @@ fn damage_in_shared_object_loses_only_damaged_blocks() {
         .split_once("the next intact message is at offset ")
         .expect(&error)
         .1;
-    let (after, rest) = read_from(&url(&cluster, "long"), &resume[..offset(0).len()]);
+    let (after, rest) = read_from(&url(&cluster, "long"), &resume[..Offset::ZERO.to_string().len()]);
     assert!(error.contains("data-damaged") && rest.is_none(), "{error} {rest:?}");
     assert!(
         before == messages[..2].concat() && after == messages[6..].concat(),
@@ -236,7 +237,7 @@ fn damage_in_shared_object_loses_only_damaged_blocks() {
 
     let trim = client()
         .post(url(&cluster, "long"))
-        .header("weir-trim-before", &resume[..offset(0).len()]);
+        .header("weir-trim-before", &resume[..Offset::ZERO.to_string().len()]);
     assert!(trim.send().unwrap().status().is_success());
     ["flipped", "zz-last"]
         .iter()

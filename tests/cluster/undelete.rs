@@ -11,9 +11,11 @@ use weir_test_kit::printed::Printed;
 use weir_test_kit::process::program;
 use weir_test_kit::wait::{eventually, with_enough_time};
 
-use super::operator::{append, assert_holds, client, command, create, delete, noise, read_from, stream};
+use super::operator::{
+    append, assert_holds, client, command, create, delete, noise, offset, position, read_from, stream,
+};
 use super::points::{add_full_copy, add_point, head_status, json_of, location, now, trim};
-use super::tier::{fork, offset};
+use super::tier::fork;
 
 /// Runs the advised command. It must find the cluster without the environment.
 fn follow(said: &str) -> Result<String, String> {
@@ -271,7 +273,7 @@ fn named_streams_keep_offsets_and_advice_gets_the_rest() {
     for (index, shift) in [0, 3, 0, 3].into_iter().enumerate() {
         assert_eq!(report["streams"][index]["offset_shift"], shift);
         assert!(
-            read_from(&url(trimmed[index]), &offset(3 - shift)).0 == parts.concat(),
+            read_from(&url(trimmed[index]), &offset(&url(trimmed[index]), 3 - shift)).0 == parts.concat(),
             "{index}"
         );
     }
@@ -456,9 +458,9 @@ fn only_trims_by_unchanged_limits_are_routine() {
             .get(header)
             .map(|value| value.to_str().unwrap().to_owned())
     };
-    let wait_for_trim = |name: &str, position: usize| {
+    let wait_for_trim = |name: &str, earliest: usize| {
         eventually("the limit trims", || {
-            header(name, "stream-earliest-offset") == Some(offset(position))
+            header(name, "stream-earliest-offset").map(position) == Some(earliest)
         });
     };
     policy(&cluster, &["set", "usual/size", "--retain-bytes", "8"]);
@@ -478,6 +480,7 @@ fn only_trims_by_unchanged_limits_are_routine() {
     assert_eq!(
         snapshot
             .header("weir-snapshot", "true")
+            .header("stream-expected-offset", offset(&url("manual"), 4))
             .body("two ")
             .send()
             .unwrap()
@@ -526,7 +529,7 @@ fn only_trims_by_unchanged_limits_are_routine() {
     undo("usual/").unwrap();
     undo("manual").unwrap();
     assert_holds(&url("manual"), "one two ");
-    assert_eq!(header("manual", "stream-snapshot-offset"), Some(offset(4)));
+    assert_eq!(header("manual", "stream-snapshot-offset").map(position), Some(4));
 
     // The last point has the new limit, which has trimmed nothing yet.
     for result in ["created 2 streams", "1 grown"] {

@@ -197,9 +197,8 @@ impl Writer {
             let end = places
                 .get(number)
                 .unwrap_or_else(|| panic!("{context}: acknowledged message {number} is lost"));
-            let named = format!("0000000000000000_{end:016}");
-            assert_eq!(
-                &named, offset,
+            assert!(
+                offset.ends_with(&format!("_{end:016}")),
                 "{context}: message {number} is not where its answer said"
             );
         }

@@ -382,6 +382,9 @@ def buckets() -> Iterator[Case]:
     case = Case("backups stop", 27 * HOUR, {"up": 1, BACKED_UP: 60})
     yield case.fires("WeirBackupTooOld", 26 * HOUR + 2, "the last complete backup is 1d 2h 1m 0s old")
 
+    case = Case("a restored cluster is not promoted", HOUR, {"up": 1, "weir_cluster_is_copy": 1})
+    yield case.fires("WeirCopyNotPromoted", 15, "this cluster was restored or copied, and holds back all webhooks")
+
     case = Case("points stop", HOUR, points(60))
     yield case.fires("WeirBackupPointTooOld", 15, "the last backup point is 14m 0s old")
 

@@ -51,7 +51,7 @@ before(async () => {
   await settled()
   await operator("umask 077 && weir token create chat --allow all:users > chat.token")
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((kind) => `${kind}_temp_path ${home}/nginx-${kind};`)
-  const server = blocks("proxy.md", "nginx")[0].replace("listen 8080", `listen ${proxy}`)
+  const server = blocks("proxy.md", "nginx")[0].replace("listen 8080", `listen ${proxy}`).replace("/var/log/nginx/", "")
   const configuration = `daemon off; master_process off; pid nginx.pid; events {} http { access_log off; ${temporary.join(" ")} ${server} }`
   writeFileSync(join(home, "nginx.conf"), configuration)
   start(`nginx -p "$PWD" -c nginx.conf -e nginx.log`)

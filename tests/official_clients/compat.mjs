@@ -41,6 +41,6 @@ await create("attachment", { contentType: "application/pdf", body, closed: true 
 assert.ok(body.equals(await (await read("attachment")).body()))
 done("attachment")
 
-assert.equal((await fetch(url("acme/__ds/subscriptions/x"), { method: "PUT" })).status, 201)
+assert.equal((await fetch(url("acme/__ds/subscriptions/x"), { method: "PUT" })).status, 400)
 done("subscription below a prefix")
 process.exit(0)

@@ -35,7 +35,6 @@ fn compat_serves_reference_server_applications() {
         "subscription below a prefix",
     ];
     converse(start("compat.mjs", std::slice::from_ref(&weir.url)), &mut weir, &steps);
-    assert!(weir.log().contains("created a stream, not a subscription"));
 }
 
 #[test]

@@ -24,8 +24,13 @@ pub fn offsets(data: &[u8]) {
 
 fn parse(text: &str) {
     let is_minted = text.len() == 33
-        && text.starts_with("0000000000000000_")
-        && text.bytes().skip(17).all(|byte| byte.is_ascii_digit());
+        && text.bytes().enumerate().all(|(index, byte)| {
+            if index == 16 {
+                byte == b'_'
+            } else {
+                byte.is_ascii_digit()
+            }
+        });
     let parsed = Offset::parse(text);
     assert_eq!(parsed.is_ok(), is_minted, "{text:?}");
     let expected = match text {

@@ -323,6 +323,15 @@ groups:
           runbook_url: src/docs/runbook.md#weirquotaexceeded
 
       # 26 hours fit a daily backup. Change both rules for another schedule.
+      - alert: WeirCopyNotPromoted
+        expr: max by (namespace, job) (weir_cluster_is_copy) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "this cluster was restored or copied, and holds back all webhooks"
+          action: "If it replaces the original, run weir cluster promote."
+          runbook_url: src/docs/runbook.md#weircopynotpromoted
+
       - alert: WeirBackupTooOld
         expr: time() - max by (namespace, job) (weir_backup_completed_timestamp_seconds > 0) > 26 * 3600
         labels: { severity: warning }

@@ -73,6 +73,18 @@ impl FromStr for GrantTemplate {
 }
 
 impl GrantTemplate {
+    /// Whether some value of another claim gives `other` the folder that this template gives to a subject. A team named 42 would
+    /// then have the streams of user 42.
+    #[must_use]
+    pub fn is_reached_by(&self, other: &Self) -> bool {
+        let mut pairs = self.claims.iter().zip(&other.claims);
+        pairs
+            .find(|(own, other)| own != other)
+            .is_some_and(|((own_text, own_claim), (text, claim))| {
+                own_claim == "sub" && claim != "sub" && own_text.starts_with(text.as_str())
+            })
+    }
+
     /// What the author probably meant, as [`Grant::advice`], also if a claim is written as in another template language.
     #[must_use]
     pub fn advice(&self) -> Option<String> {

@@ -85,7 +85,7 @@ impl TokensArgs {
             Operation::Link(args) => link::run(&self.admin, args, self.json).await,
         };
         outcome.map_err(|error| match error.code() {
-            Some("unknown-path") => error.and("the server has no tokens, as it runs without --auth on"),
+            Some("unknown-path") => error.and("the server has no tokens, as it runs without authentication"),
             _ => error,
         })
     }

@@ -16,7 +16,7 @@ export function TokensPage({ stream }: { stream: string }) {
       ) : (
         <Empty icon={KeyRound} title="Authentication is off">
           Anyone who reaches the server can read and write every stream. For tokens and signed links, start the nodes
-          with <code>--auth on</code> and <code>--auth-token-file</code>.
+          with <code>--auth-token-file</code>.
         </Empty>
       )}
     </>

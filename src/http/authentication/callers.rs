@@ -14,23 +14,12 @@ use crate::connection::peer::Peer;
 use crate::connection::proxies::parse_address;
 use crate::response::cors::Cors;
 use crate::response::problem::{Code, Problem};
-use crate::settings::Settings;
+use crate::settings::{Callers, Settings};
 
 /// What a caller on another machine is told.
 pub const NOT_LOCAL: &str = "this node has no authentication, so it serves only callers on its own machine, and none \
     that come through a proxy or a container's published port. Give it credentials with auth_token_file, or set \
     auth = \"off\" to let everybody who reaches it do everything";
-
-/// Whom a node serves, on all of its ports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Callers {
-    /// Those whose credentials allow it.
-    Authenticated,
-    /// Those on this machine.
-    Local,
-    /// All that reach it.
-    Anybody,
-}
 
 impl Callers {
     /// Whether a request may come from where it does. A proxy on this machine is as local as the clients that it names.

@@ -181,6 +181,11 @@ fn request_headers() -> Vec<Value> {
             "Names the source of an import's bytes",
         )),
         header("Weir-Import-Start", text(), "The offset at which the import begins"),
+        header(
+            "Weir-Import-History",
+            text(),
+            "The history of the source, whose offsets then stay valid",
+        ),
         header("Weir-Import-Offset", text(), "The offset at which this part begins"),
         header("Weir-Import-Last", flag(), "This part finishes the import"),
         header(

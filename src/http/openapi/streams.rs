@@ -311,6 +311,7 @@ fn import_part() -> Operation {
         )
         .parameters(&[
             "Weir-Import-Start",
+            "Weir-Import-History",
             "Weir-Import-Offset",
             "Weir-Import-Last",
             "Stream-Incarnation",

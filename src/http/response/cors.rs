@@ -167,13 +167,14 @@ mod tests {
                 origins.iter().map(|origin| HeaderValue::from_static(origin)).collect(),
             ))
         };
+        assert_eq!(Cors::parse(""), Some(Cors::Unset));
         assert_eq!(Cors::parse("*"), Some(Cors::Any));
         assert_eq!(Cors::parse("https://A.example"), only(&["https://a.example"]));
         assert_eq!(
             Cors::parse("https://a.example, http://b.example:8080"),
             only(&["https://a.example", "http://b.example:8080"])
         );
-        for text in ["", ",", "https://a.example,", "https://a.example,*", "a b", "\n"] {
+        for text in [",", "https://a.example,", "https://a.example,*", "a b"] {
             assert_eq!(Cors::parse(text), None, "{text:?}");
         }
     }

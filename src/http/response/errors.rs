@@ -233,11 +233,8 @@ impl From<Unmet> for Problem {
     fn from(unmet: Unmet) -> Self {
         match unmet {
             Unmet::Incarnation(None) => stream(Code::IncarnationMismatch, NOT_FOUND_DETAIL),
-            Unmet::Incarnation(Some(current)) => stream(
-                Code::IncarnationMismatch,
-                "was re-created or restored: discard its offsets and read it again",
-            )
-            .with_text(headers::STREAM_INCARNATION, &current),
+            Unmet::Incarnation(Some(current)) => stream(Code::IncarnationMismatch, "was re-created or restored")
+                .with_text(headers::STREAM_INCARNATION, &current),
             Unmet::Tail(tail) => {
                 stream(Code::OffsetMismatch, format!("ends at {tail}")).with_text(headers::STREAM_NEXT_OFFSET, &tail)
             }

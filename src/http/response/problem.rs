@@ -204,7 +204,7 @@ impl Problem {
 
     /// To a producer, 403 means a stale epoch (protocol section 5.2.1). The official producer would claim new epochs for ever.
     pub(crate) fn for_producer(mut self) -> Self {
-        if self.code == Code::Forbidden {
+        if matches!(self.code, Code::Forbidden | Code::NotLocal | Code::CrossSite) {
             self.code = Code::ProducerForbidden;
         }
         self

@@ -40,7 +40,13 @@ pub(super) async fn pass(front_end: &FrontEnd, call: &mut Call) -> Response {
         Some(problem) => Some(problem.into_response()),
         // A preflight succeeds for every page, which can then read why its request is refused.
         None if is_preflight || !is_client_port => None,
-        None => callers::refuse(&common.settings, &common.cors, request).map(|problem| call.route.refuse(problem)),
+        None => callers::refuse(&common.settings, &common.cors, request).map(|problem| {
+            call.route.refuse(match request.method {
+                Method::HEAD => problem.without_body(),
+                _ if request.headers.contains_key(weir_protocol::headers::PRODUCER_ID) => problem.for_producer(),
+                _ => problem,
+            })
+        }),
     };
     let mut response = match refusal {
         Some(refusal) => {

@@ -8,7 +8,10 @@ use crate::support::{Front, fed, path};
 
 #[tokio::test(start_paused = true)]
 async fn every_response_has_cors_and_security_headers() {
-    let front = Front::new();
+    let front = Front::with(Settings {
+        cors_allow_origin: "*".to_owned(),
+        ..Settings::default()
+    });
     front.create("s", "text/plain", "x").await;
     for (method, target) in [
         ("GET", "/v1/stream/s"),

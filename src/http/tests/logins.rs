@@ -117,6 +117,8 @@ fn needed(route: &str, method: &str, headers: &[(&str, &str)]) -> &'static [Righ
         // A fork also needs the right to read its source, so no single right allows it.
         ("/v1/stream/{*name}", "PUT") if is_fork => &[],
         ("/v1/stream/{*name}", "PUT") => &[Right::Create],
+        // So does a close need the right to create or to delete.
+        ("/v1/stream/{*name}", "POST") if headers.contains(&("stream-closed", "true")) => &[],
         ("/v1/stream/{*name}", "POST") => &[Right::Append],
         ("/v1/stream/{*name}", "DELETE") => &[Right::Delete],
         ("/v1/stream/{*name}" | "/v1/streams" | "/v1/usage", "PATCH" | "PUT" | "POST" | "DELETE") => &[],

@@ -357,7 +357,7 @@ async fn invalid_read_is_refused() {
         ("t", "?offset=NOW", "invalid-offset"),
         ("t", "?offset=0", "invalid-offset"),
         ("t", "?offset=0000000000000000_000000000000000a", "invalid-offset"),
-        ("t", "?offset=0000000000000001_0000000000000000", "invalid-offset"),
+        ("t", "?offset=000000000000000a_0000000000000000", "invalid-offset"),
         ("t", "?offset=0000000000000000_0000000000000000%0A", "invalid-offset"),
         ("t", "?offset=%00", "invalid-offset"),
         ("t", "?offset=%ff", "invalid-offset"),

@@ -31,7 +31,7 @@ fn invalid_settings_are_refused_by_name() {
             settings.public_url = "https://example.org/?a".to_owned()
         }),
         ("cors_allow_origin", |settings| {
-            settings.cors_allow_origin = String::new()
+            settings.cors_allow_origin = ",".to_owned()
         }),
         ("cors_allow_origin", |settings| {
             settings.cors_allow_origin = "a\nb".to_owned()

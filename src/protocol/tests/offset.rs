@@ -42,7 +42,7 @@ proptest! {
 fn sentinels_are_not_offsets() {
     assert_eq!(ReadFrom::parse("-1"), Ok(ReadFrom::Start));
     assert_eq!(ReadFrom::parse("now"), Ok(ReadFrom::Now));
-    for text in ["-1", "now", "NOW", "", "0", "-2", "0000000000000001_0000000000000000"] {
+    for text in ["-1", "now", "NOW", "", "0", "-2", "000000000000001_00000000000000000"] {
         assert!(Offset::parse(text).is_err(), "{text}");
     }
     for text in ["NOW", "", "-01", " -1", "0000000000000000_000000000000000a"] {

@@ -193,6 +193,8 @@ impl Lines {
         );
         let help = "1 while a recovery is in progress. The node serves no clients during a recovery.";
         self.gauge("weir_recovering", help, state.recovery_step().is_some());
+        let help = "1 while the cluster is a copy that has not been promoted, and so sends no webhooks.";
+        self.gauge("weir_cluster_is_copy", help, state.is_copy());
         let help = "1 for each setting that differs between nodes but should be the same on all of them.";
         self.header("weir_setting_differs", "gauge", help);
         for key in differing {

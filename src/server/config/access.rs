@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use thiserror::Error;
+use weir_auth::jwt::GrantTemplate;
 use weir_http::Callers;
 use weir_http::callers::{host_of, is_loopback_host};
 
@@ -55,6 +56,12 @@ pub enum AccessError {
          to the claim `iss` of your JWTs"
     )]
     NoIssuer,
+    /// A claim other than the subject could name a subject's folder.
+    #[error(
+        "auth_jwt_grants: '{1}' can reach the streams that '{0}' gives to one user. Give each claim a folder of its own, \
+         as in all:users/{{sub}} and read:teams/{{groups}}"
+    )]
+    SharedFolder(String, String),
     /// The node would refuse the other nodes, which are on other machines.
     #[error(
         "this node has no authentication, so it would refuse the nodes on other machines. Generate a token with \
@@ -100,6 +107,7 @@ impl Config {
     /// Checked only when a server starts, so that `weir config` accepts each key by itself.
     pub(crate) fn check_access(&self, mode: Mode) -> Result<(), AccessError> {
         self.check_files()?;
+        self.check_jwt_grants()?;
         let has_token = self.auth_token_file.is_some();
         let has_credentials = has_token || self.auth_jwt_secret_file.is_some() || self.auth_jwks.is_some();
         let has_certificates = self.peer_certificates() != PeerCertificates::Unused;
@@ -130,6 +138,17 @@ impl Config {
             ("auth_jwt_grants", !self.auth_jwt_grants.is_empty()),
         ];
         keys.into_iter().find_map(|(key, is_set)| is_set.then_some(key))
+    }
+
+    fn check_jwt_grants(&self) -> Result<(), AccessError> {
+        let texts = self.auth_jwt_grants.iter();
+        let templates = Vec::from_iter(texts.filter_map(|text| Some((text, text.parse::<GrantTemplate>().ok()?))));
+        for (own_text, own) in &templates {
+            if let Some((text, _)) = templates.iter().find(|(_, other)| own.is_reached_by(other)) {
+                return Err(AccessError::SharedFolder((*own_text).clone(), (*text).clone()));
+            }
+        }
+        Ok(())
     }
 
     fn check_files(&self) -> Result<(), AccessError> {

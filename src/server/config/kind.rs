@@ -190,7 +190,7 @@ impl Kind {
                 let origins = items(value).map(origin).collect::<Option<Vec<String>>>()?;
                 // `*` includes every origin, so it must be the only one.
                 let mixes_wildcard = origins.len() > 1 && origins.iter().any(|origin| origin == "*");
-                if origins.is_empty() || mixes_wildcard {
+                if (origins.is_empty() && !written.is_empty()) || mixes_wildcard {
                     return None;
                 }
                 Some(origins.join(","))
@@ -222,7 +222,7 @@ impl Kind {
             (Self::Integer { .. } | Self::Bytes { .. }, ValueKind::Float(number)) => {
                 units::float_to_integer(*number).map(|number| number.to_string())
             }
-            // An empty value means the default, which allows every origin.
+            // An empty value means the default, which allows every origin if there is authentication.
             (Self::Origins, ValueKind::Array(values)) if values.is_empty() => None,
             (
                 Self::HostPorts

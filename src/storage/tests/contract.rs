@@ -77,7 +77,7 @@ fn words(text: &str) -> Messages {
 
 fn check_appends(store: &dyn Storage) {
     let log = &name("log");
-    for (data, status) in [("a", Created), ("ignored", AlreadyExists)] {
+    for (data, status) in [("a", Created), ("a", AlreadyExists)] {
         let created = store
             .create_stream_with_data(log, config(), message(data), now())
             .unwrap();

@@ -17,6 +17,7 @@ suite!(
     sweep_frees_ranges_with_more_pins_than_examined,
     age_limit_keeps_period_with_small_excess,
     delayed_sweep_follows_later_policy,
+    upgrade_puts_own_limits_under_a_policy_only_when_that_changes,
 );
 
 fn upgrade(store: &Store) {
@@ -303,4 +304,22 @@ fn fetch_after_release_reports_no_damage() {
         Err(ReadError::NotFound)
     );
     assert_eq!((store.storage().damage(), stored(&store)), (None, 0));
+}
+
+fn upgrade_puts_own_limits_under_a_policy_only_when_that_changes(store: &mut Store) {
+    store.apply(vec![commands::upgrade(RulesVersion::new(10).unwrap())]);
+    set_policy(store, 1, None, Some(5));
+    let mut create = command::Create::new(name("s"), text_stream());
+    create.window.retention.bytes = Some(1000);
+    store.apply(vec![create.into()]);
+    store.append("s", text("kept")).unwrap();
+    upgrade(store);
+    for (revision, seconds, is_kept) in [(2, 5, true), (3, 6, false)] {
+        set_policy(store, revision, None, Some(seconds));
+        store.pass_seconds(60);
+        // The first command scans, and the second one sweeps what that has queued.
+        sweep(store);
+        sweep(store);
+        assert_eq!(store.texts("s") == ["kept"], is_kept, "{revision}");
+    }
 }

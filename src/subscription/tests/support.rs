@@ -57,7 +57,7 @@ impl World {
 
     /// Continues under the newest rules.
     pub(crate) fn upgraded(mut self) -> Self {
-        self.rules = Rules::V5;
+        self.rules = Rules::V11;
         self
     }
 

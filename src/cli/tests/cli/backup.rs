@@ -279,9 +279,9 @@ fn restore_keeps_tokens() {
     manifest.provenance = weir_cluster::Provenance::default();
     manifest.write(&backup).unwrap();
     let said = run(&advice.fill("NEW", dir("new")).args()).ok();
-    assert!(said.contains("--auth on"), "{said}");
+    assert!(said.contains("--auth-token-file"), "{said}");
     let complaint = serve(&dir("new")).refused(12);
-    assert!(complaint.contains("a cluster with authentication"), "{complaint}");
+    assert!(complaint.contains("authentication"), "{complaint}");
     let read = |server: &Server, token: &str| with(token, &["stream", "--url", &server.url, "read", "chat/a"]);
     let mut new = Server::start_in(&dir("new"), &auth);
     read(&new, &chat).ok();
@@ -416,14 +416,14 @@ fn series_lists_backups_and_reports_latest_with_age() {
 }
 
 #[test]
-fn verify_warns_of_series_from_two_clusters() {
+fn verify_does_not_choose_between_unrelated_clusters() {
     let (home, series) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let warns = ["original", "copy"].map(|name| {
         let server = Server::start_in(&home.path().join(name), &[]);
         server.cluster(&["backup", text(series.path()), "--keep", "2"]).ok();
         run(&["cluster", "verify", text(series.path())])
             .err
-            .contains("of another cluster")
+            .contains("began empty")
     });
     assert_eq!(warns, [false, true]);
 }

@@ -184,7 +184,7 @@ fn read_pages_backwards_and_within_max_bytes() {
     for (query, status) in [
         (&*format!("tail=1&before={two}"), 410),
         (&format!("offset=-1&tail=1&before={tail}&live=sse"), 400),
-        ("tail=1&before=0000000000000000_0000000000000099", 400),
+        (&format!("tail=1&before={}_0000000000000099", &tail[..16]), 400),
         ("tail=1&before=x", 400),
         ("max_bytes=0", 400),
     ] {

@@ -94,6 +94,7 @@ struct Stream {
     name: String,
     url: String,
     incarnation: String,
+    tag: String,
 }
 
 impl Stream {
@@ -104,11 +105,19 @@ impl Stream {
             StreamName::new(&name).unwrap().to_url_path()
         );
         let mut incarnation = "unknown-incarnation".to_owned();
+        let mut tag = "1".repeat(16);
         if !name.contains("missing") {
             let request = http.put(&url).header("content-type", content_type).body("10");
-            incarnation = header(&as_operator(request), "stream-incarnation");
+            let created = as_operator(request);
+            incarnation = header(&created, "stream-incarnation");
+            header(&created, "stream-next-offset")[..16].clone_into(&mut tag);
         }
-        Self { name, url, incarnation }
+        Self {
+            name,
+            url,
+            incarnation,
+            tag,
+        }
     }
 
     fn headers(&self, write: &Write) -> BTreeMap<&str, String> {
@@ -156,7 +165,8 @@ impl Stream {
             &result["problem"]
         };
         let text = json!([result["status"], result["headers"], problem]).to_string();
-        text.replace(&self.incarnation, CURRENT).replace("'many/", "'one/")
+        let text = text.replace(&self.incarnation, CURRENT).replace(&self.tag, "TAG");
+        text.replace("'many/", "'one/")
     }
 }
 
@@ -211,7 +221,8 @@ fn random_items_equal_single_requests() {
         &["--auth", "on", "--auth-token-file", file.to_str().unwrap()],
     );
     let http = client();
-    let [single_token, bulk_token] = SIDES.map(|side| create(&server.admin_url, side, &format!("append:{side}/own")));
+    let [single_token, bulk_token] =
+        SIDES.map(|side| create(&server.admin_url, side, &format!("create+append:{side}/own")));
     let streams_of =
         |side, round| STREAMS.map(|(name, kind)| Stream::create(&http, &server, format!("{side}/{name}{round}"), kind));
     let rounds = Vec::from_iter((0..ROUNDS).map(|round| SIDES.map(|side| streams_of(side, round))));

@@ -79,7 +79,7 @@ fn copy_keeps_data_and_metadata_with_separate_logins() {
     ] {
         let original = on_source(b"", &format!("info {name} --json")).json();
         let copied = target.stream(&["info", &format!("new/{name}"), "--json"]).json();
-        for field in ["content_type", "closed", "next_offset", own] {
+        for field in ["content_type", "closed", "total_bytes", own] {
             assert_eq!(copied.get(field), Some(&original[field]), "{field} of {name}");
         }
     }
@@ -182,14 +182,14 @@ fn copy_resumes_trimmed_target_but_refuses_source_gap() {
             .ok();
         // By itself, so that the target has a message boundary here.
         copy().ok();
-        let first = tail(&server, name);
+        let first = tail(&server, &to);
         server.stream(&["append", name, "2\n"]).ok();
         copy().ok();
         server.stream(&["trim", &to, "--before", &first]).ok();
         server.stream(&["append", name, "3\n"]).ok();
         let done = copy();
         assert!(done.err.contains("trimmed, and lacks the first 2 B"), "{}", done.err);
-        done.ok();
+        assert_eq!(done.code, 5);
         server.stream(&["append", name, "4\n"]).ok();
         server.stream(&["trim", name, "--before", "now"]).ok();
         server.stream(&["append", name, "5\n"]).ok();
@@ -225,7 +225,9 @@ fn unverifiable_copy_fails() {
     copy("aged").ok();
     trim("aged-copy", "now");
     server.send("POST", "aged", &[], "[2]");
-    copy("aged").ok();
+    let resumed = copy("aged");
+    assert_eq!(resumed.code, 5, "the target lacks a message");
+    assert_eq!(server.text("aged-copy"), "[2]");
     trim("aged-copy", "now");
     server.send("DELETE", "aged", &[], "");
     server.send("PUT", "aged", &[], "[3,4,5]");

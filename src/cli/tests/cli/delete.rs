@@ -32,7 +32,7 @@ fn delete_prefix_requires_confirmation() {
     );
     assert_eq!(count(), 2);
     assert_eq!(server.stream(&["delete", "--prefix", "chat/"]).ok(), "");
-    let confirmed = Printed::flag(&piped, "--yes", 0).after(&["delete", "--prefix", "chat"]);
+    let confirmed = Printed::flag(&piped, "--yes", 0).after(&["delete", "--prefix", "chatter"]);
     assert_eq!(server.stream(&confirmed.args()).ok(), "chatter: deleted\n");
     assert_eq!(server.stream(&["read", "fork"]).ok(), "kept");
 }

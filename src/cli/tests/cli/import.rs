@@ -32,14 +32,20 @@ fn send(method: &str, url: &str, token: &str, headers: &[(&str, &str)], body: &'
 fn parts_become_one_stream_with_their_settings() {
     let home = tempfile::tempdir().unwrap();
     let server = start(home.path());
-    let [start, middle] = [100, 104].map(|position| Offset::new(position).unwrap().to_string());
+    let offset = |position| Offset::new(position).unwrap().with_tag(Some(77)).to_string();
+    let [history, start, middle] = [0, 100, 104].map(offset);
     let settings = [
         ("stream-ttl", "600"),
         ("weir-retain-bytes", "9000"),
         ("weir-writer-timeout", "500"),
     ];
     let import = |more: &[(&str, &str)], body| {
-        let headers = [&[ID, ("weir-import-start", &start)], &settings[..], more].concat();
+        let headers = [
+            &[ID, ("weir-import-start", &start), ("weir-import-history", &history)],
+            &settings[..],
+            more,
+        ]
+        .concat();
         send(
             "POST",
             &format!("{}/v1/import/a%20b", server.url),

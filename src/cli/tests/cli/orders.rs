@@ -205,7 +205,15 @@ fn status_warns_of_unusable_keys_on_all_nodes() {
     let ports = DevPorts::choose();
     let [token, keys] = ["token", "keys"].map(|name| home.path().join(name).to_str().unwrap().to_owned());
     std::fs::write(&token, OPERATOR).unwrap();
-    let flags = ["--auth", "true", "--auth-token-file", &token, "--auth-jwks", &keys];
+    let flags = [
+        "--auth",
+        "true",
+        "--auth-jwt-issuer=us",
+        "--auth-token-file",
+        &token,
+        "--auth-jwks",
+        &keys,
+    ];
     let _nodes = dev_nodes(&ports, &home.path().join("three"), &flags);
     eventually("the status names all nodes", || {
         let status = cluster(&ports.admin(1), &["status", "--token-file", &token]).ok();

@@ -251,6 +251,7 @@ fn node_prints_no_secret() {
         "--tier-url=s3://bucket/tier",
     ]);
     command.args(["--auth-token-file", &operator, "--auth-jwt-secret-file", &operator]);
+    command.arg("--auth-jwt-issuer=us");
     command.arg(format!("--auth-jwks={}/keys?key={MARKER}", with_login(&service.url)));
     command.arg("--data-dir").arg(&data);
     command.envs(service.s3_variables()).envs([

@@ -16,7 +16,7 @@ use weir_test_kit::wait::{LONG, eventually};
 
 use crate::logins::{OPERATOR, client, get, sign};
 
-const READER: &str = r#"{"exp":253402300000,"weir":"read:/"}"#;
+const READER: &str = r#"{"exp":253402300000,"iss":"us","weir":"read:/"}"#;
 
 fn write(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> String {
     fs::write(dir.join(name), content).unwrap();
@@ -136,7 +136,11 @@ fn invalid_jwks_keeps_keys_and_empty_jwks_drops_them() {
     let home = tempfile::tempdir().unwrap();
     let server = start(
         home.path(),
-        &["--auth-jwks", home.path().join("keys").to_str().unwrap()],
+        &[
+            "--auth-jwt-issuer=us",
+            "--auth-jwks",
+            home.path().join("keys").to_str().unwrap(),
+        ],
     );
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let message = [r#"{"alg":"EdDSA"}"#, READER].map(|part| BASE64.encode(part)).join(".");
@@ -162,25 +166,11 @@ fn invalid_jwks_keeps_keys_and_empty_jwks_drops_them() {
 fn logged_error_fails_test_without_declared_fault() {
     let home = tempfile::tempdir().unwrap();
     let missing = home.path().join("keys");
-    let server = start(home.path(), &["--auth-jwks", missing.to_str().unwrap()]);
+    let server = start(
+        home.path(),
+        &["--auth-jwt-issuer=us", "--auth-jwks", missing.to_str().unwrap()],
+    );
     let failure = catch_unwind(AssertUnwindSafe(|| log_of(server))).unwrap_err();
     let said = failure.downcast::<String>().unwrap();
     assert!(said.starts_with("false alarms") && said.contains("auth_jwks"), "{said}");
-}
-
-#[test]
-fn start_warns_of_credentials_with_auth_off() {
-    let home = tempfile::tempdir().unwrap();
-    let flags = [
-        "--storage",
-        "memory",
-        "--auth-token-file",
-        &write(home.path(), "token", OPERATOR),
-    ];
-    let log = log_of(Server::start_in(home.path(), &flags));
-    assert!(
-        log.lines()
-            .any(|line| line.contains("NO AUTHENTICATION") && line.contains("auth_token_file")),
-        "{log}"
-    );
 }

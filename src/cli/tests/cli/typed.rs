@@ -234,7 +234,7 @@ fn token_list_explains_disabled_auth() {
             .unwrap(),
     )
     .refused(4);
-    assert!(complaint.contains("it runs without --auth on"), "{complaint}");
+    assert!(complaint.contains("it runs without authentication"), "{complaint}");
 }
 
 #[test]

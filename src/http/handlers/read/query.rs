@@ -88,6 +88,9 @@ pub(super) fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         let before = query.one("before")?.map(parse_before).transpose()?;
         tail = Some(Tail { messages, before });
     }
+    if query.one("before")?.is_some() && query.one("tail")?.is_none() {
+        return Err(Problem::new(Code::InvalidQuery, "the parameter 'before' needs 'tail'"));
+    }
     let from_snapshot = offset == Some(SNAPSHOT) && last_event.is_none();
     if from_snapshot && tail.is_some() {
         return Err(Problem::new(

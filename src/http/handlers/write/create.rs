@@ -35,16 +35,18 @@ pub(crate) async fn handle(app: &App, parts: &Parts, body: Body) -> Response {
 
 async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let name = request::stream_name(&parts.uri)?;
+    // Its sender would wait for wakes in vain.
+    if parts.uri.path().contains("/__ds/subscriptions/") {
+        let detail = format!(
+            "this URL would create a stream, not a subscription: the application's base URL must end with {STREAM_ROOT}, \
+             or with one of stream_roots. To create a stream of this name, write %5F_ds"
+        );
+        return Err(Problem::new(Code::InvalidName, detail));
+    }
     let writer_timeout = writer_timeout::of_create((&parts.headers).into())?;
     let start_timeout = writer_timeout::start_of_create((&parts.headers).into())?;
     let created = create_at(app, &name, parts, body, writer_timeout, start_timeout).await;
     let created = created.map_err(|problem| problem.about(&name))?;
-    if created.result.status == CreateStreamResult::Created && name.as_str().contains("/__ds/subscriptions/") {
-        tracing::warn!(
-            stream = %name,
-            "created a stream, not a subscription: the application's base URL must end with {STREAM_ROOT}, or with one of stream_roots"
-        );
-    }
     let mut response = respond(app, parts, &name, &created.result);
     response::set_incarnation(response.headers_mut(), created.incarnation);
     // Tells the client that the headers were not ignored, as by another server.

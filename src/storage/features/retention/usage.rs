@@ -43,7 +43,7 @@ pub(crate) fn usage(
     view: &dyn View,
     ownership: &crate::features::split::Ownership,
     query: &UsageQuery,
-    now: Moment,
+    at: Moment,
 ) -> Result<Usage, StorageError> {
     let previewed = query.preview.iter().flat_map(|set| &set.policies);
     let previewed: BTreeMap<&str, Limits> = previewed
@@ -51,12 +51,12 @@ pub(crate) fn usage(
         .collect();
     let mut page = Usage::default();
     let mut visited = 0;
-    let now = now.steady.as_millis();
+    let now = at.steady.as_millis();
     let mut visit = |name: StreamName, record: StreamRecord| {
         if ownership.owns(name.as_str()) {
             page.add(&query.prefix, &name, &record, now);
-            if let Some(limits) = previewed_limits(&previewed, name.as_str())
-                && let Some(dropped) = drops(&record, limits, now)
+            if query.preview.is_some()
+                && let Some(dropped) = drops(record, previewed_limits(&previewed, name.as_str()), at)
             {
                 page.drops += dropped;
             }
@@ -100,11 +100,22 @@ fn previewed_limits(previewed: &BTreeMap<&str, Limits>, name: &str) -> Option<Li
     None
 }
 
-/// What a policy with these limits would trim from a stream.
-fn drops(record: &StreamRecord, limits: Limits, now: u64) -> Option<Totals> {
+/// What a stream would lose under a policy with these limits, or without one.
+fn drops(mut record: StreamRecord, policy: Option<Limits>, at: Moment) -> Option<Totals> {
+    if record.state != State::Live || record.is_expired(at) {
+        return None;
+    }
+    let retained_all = record.retention.retains_all();
+    record.retention.policy_limits = policy;
     let retention = &record.retention;
-    let target = limits
-        .size_target(record.tail)
-        .max(retention.age_target(limits, record.tail, now));
-    (record.state == State::Live && target > retention.earliest).then(|| Totals::of_stream(target - retention.earliest))
+    let tail = record.tail;
+    let limits = if retained_all { retention.limits() } else { policy? };
+    let target = if record.is_expired(at) {
+        tail.position()
+    } else {
+        limits
+            .size_target(tail)
+            .max(retention.age_target(limits, tail, at.steady.as_millis()))
+    };
+    (target > retention.earliest).then(|| Totals::of_stream(target - retention.earliest))
 }

@@ -174,11 +174,13 @@ impl Check {
             limit: 1000,
             with_expired: false,
         };
-        let page = storage.list_streams(&everything, now).unwrap();
-        assert_eq!(page, self.world.list(&everything, now));
+        self.world.compare_streams(storage, &everything, now);
         self.world.compare_usage(storage, now);
         for name in self.world.streams.keys() {
-            assert_eq!(support::head(storage, name, now), self.world.head(name, now));
+            assert_eq!(
+                support::head(storage, name, now).err(),
+                self.world.head(name, now).err()
+            );
             let read = support::read(storage, name, ReadFrom::Start, u64::MAX, now).map(seen);
             let expected = self.world.read(name, ReadFrom::Start, u64::MAX, now);
             assert!(

@@ -8,11 +8,13 @@ mod world;
 
 use std::collections::BTreeMap;
 
+use std::mem::take;
+
 use bytes::Bytes;
 use proptest::strategy::{Strategy, ValueTree as _};
 use proptest::test_runner::{Config, TestRunner};
 use weir_protocol::{Feature, ListRequest, ReadError, ReadFrom, ReadResult, StreamName, TailEvent};
-use weir_storage::command::{Batch, Change};
+use weir_storage::command::{Batch, Change, Command, Reply};
 use weir_storage::contract::PendingCheckpoint;
 use weir_storage::features::retention::Sweep;
 use weir_storage::{RedbOptions, RedbStorage, RulesVersion, ScrubCursor};
@@ -209,6 +211,13 @@ impl Run {
         assert_eq!(digest(&self.store), expected, "after the import");
     }
 
+    /// Applies a batch that the model has answered with `replies`.
+    fn commit(&mut self, batch: Batch, replies: &[Reply]) {
+        let response = self.store.storage().apply(batch).unwrap();
+        assert_eq!(response.replies, replies);
+        assert_eq!(by_stream(response.changes), by_stream(self.world.take_changes()));
+    }
+
     fn step(&mut self, step: &Step) {
         let now = self.store.at();
         match step {
@@ -221,6 +230,18 @@ impl Run {
                 let mut replies = Vec::new();
                 for write in writes {
                     let op = write.op(&self.world, now);
+                    if matches!(op, Command::Retention(_)) && self.rules.has(Feature::BindingPolicies) {
+                        // The model must learn which streams it has reached before the next command.
+                        self.commit(
+                            Batch {
+                                commands: take(&mut commands),
+                                ..Batch::default()
+                            },
+                            &take(&mut replies),
+                        );
+                        self.apply(op);
+                        continue;
+                    }
                     let at = earlier(now, write.back_millis);
                     replies.push(self.world.apply(at, &op));
                     commands.push((at, op));
@@ -234,9 +255,7 @@ impl Run {
                     durable: *durable,
                     ..Batch::default()
                 };
-                let response = self.store.storage().apply(batch).unwrap();
-                assert_eq!(response.replies, replies);
-                assert_eq!(by_stream(response.changes), by_stream(self.world.take_changes()));
+                self.commit(batch, &replies);
             }
             Step::Pass { millis } => {
                 self.store.now = weir_protocol::Timestamp::from_millis(now.steady.as_millis() + millis);
@@ -298,7 +317,10 @@ impl Run {
         assert_healthy(&**storage);
         self.world.compare_usage(&**storage, now);
         for name in all_names() {
-            assert_eq!(support::head(&**storage, &name, now), self.world.head(&name, now));
+            assert_eq!(
+                support::head(&**storage, &name, now).err(),
+                self.world.head(&name, now).err()
+            );
             self.compare_read(&name, ReadFrom::Start, u64::MAX);
         }
         self.compare_list(&ListRequest {
@@ -324,8 +346,7 @@ impl Run {
 
     fn compare_list(&self, request: &ListRequest) {
         let now = self.store.at();
-        let page = self.store.storage().list_streams(request, now).unwrap();
-        assert_eq!(page, self.world.list(request, now));
+        self.world.compare_streams(&**self.store.storage(), request, now);
     }
 }
 

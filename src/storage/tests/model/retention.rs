@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use weir_protocol::{Offset, Retention, StreamName, TrimError};
+use weir_protocol::{Feature, Offset, Retention, StreamName, TrimError};
 use weir_storage::features::retention::{self, Command, PolicySet, Totals, Usage, UsageQuery};
 use weir_storage::{Moment, Storage};
 
@@ -19,6 +19,8 @@ pub(super) struct Kept {
     /// The source's earliest offset when this fork was created.
     pub(super) inherited_from: u64,
     pub(super) own_limits: Retention,
+    /// Whether a policy that retains all has reached it, so that it does not expire.
+    pub(super) is_held: bool,
     /// The steady time of each write, and the tail after it.
     pub(super) writes: Vec<(u64, u64)>,
     /// Whether it had forks before version 5. Those may keep more than they need.
@@ -77,16 +79,27 @@ impl World {
         }
     }
 
-    /// The stream's own limits, or else those of the longest prefix that has any.
-    pub(super) fn limits(&self, name: &StreamName) -> Retention {
-        let own = self.streams[name].kept.own_limits;
+    /// The limits of the longest prefix that has any.
+    fn policy(&self, name: &StreamName) -> Option<retention::Limits> {
         let policies = self.policies.set.policies.iter();
         let covering = policies.filter(|policy| covers(&policy.prefix, name) && policy.retention.is_some());
-        match covering
-            .max_by_key(|policy| policy.prefix.len())
-            .and_then(|policy| policy.retention)
-        {
-            Some(retention::Limits { bytes, seconds }) if !own.is_limited() => Retention { bytes, seconds },
+        covering.max_by_key(|policy| policy.prefix.len())?.retention
+    }
+
+    pub(super) fn retains_all(&self, name: &StreamName) -> bool {
+        self.rules.has(Feature::BindingPolicies) && self.policy(name) == Some(retention::Limits::default())
+    }
+
+    /// The lower of the stream's own limits and its policy's.
+    pub(super) fn limits(&self, name: &StreamName) -> Retention {
+        let own = self.streams[name].kept.own_limits;
+        let lower = |own: Option<u64>, policy: Option<u64>| own.into_iter().chain(policy).min();
+        match self.policy(name) {
+            _ if self.retains_all(name) => Retention::default(),
+            Some(policy) if !own.is_limited() || self.rules.has(Feature::BindingPolicies) => Retention {
+                bytes: lower(own.bytes, policy.bytes),
+                seconds: lower(own.seconds, policy.seconds),
+            },
             _ => own,
         }
     }
@@ -103,7 +116,7 @@ impl World {
         };
         let overdue_ms = now_ms - period_ms - period_ms / 32 - 2_000;
         // Messages from before a policy go at most one period after it.
-        let is_dated = stream.kept.own_limits.is_limited() || self.policies.changed_ms <= overdue_ms;
+        let is_dated = self.policies.changed_ms <= overdue_ms;
         let overdue = if is_dated { stream.written_by(overdue_ms) } else { 0 };
         least.max(overdue)..=least.max(stream.written_by(now_ms - period_ms))
     }

@@ -1,11 +1,11 @@
 //! What a group's leader does for retention. Any other steps can come between planning a sweep and applying it.
 
-use weir_protocol::{StreamName, Timestamp, Window};
+use weir_protocol::{Lifetime, StreamName, Timestamp, Window};
 use weir_storage::command::Command;
 use weir_storage::features::retention::{self, Limits, Sweep};
 
 use super::Run;
-use super::world::Life;
+use super::world::{Life, Stream};
 use crate::support::{BEGIN, offset};
 
 /// A small excess over a size limit goes after about 15 s.
@@ -80,6 +80,25 @@ impl Run {
         let op = op.into();
         let reply = self.world.apply(self.store.at(), &op);
         assert_eq!(self.store.apply(vec![op]).replies, [reply]);
+        self.follow_holds();
+    }
+
+    /// A change of policy reaches a stream at some time before the scans are done.
+    fn follow_holds(&mut self) {
+        let storage = &**self.store.storage();
+        let is_scanning = retention::has_scans(storage).unwrap();
+        let mortal = |stream: &Stream| stream.life == Life::Live && stream.lifetime != Lifetime::Forever;
+        let streams = self.world.streams.iter().filter(|(_, stream)| mortal(stream));
+        for name in Vec::from_iter(streams.map(|(name, _)| name.clone())) {
+            let is_held = storage.head(&name, LONG_AGO.into()).unwrap().expires_at.is_none();
+            let is_wanted = self.world.retains_all(&name);
+            let kept = &mut self.world.streams.get_mut(&name).unwrap().kept;
+            assert!(
+                is_held == is_wanted || (is_scanning && is_held == kept.is_held),
+                "{name}"
+            );
+            kept.is_held = is_held;
+        }
     }
 
     fn windows(&self) -> Vec<(StreamName, Window)> {

@@ -10,9 +10,10 @@ use weir_protocol::{
     ReadFrom, Retention, StreamMetadata, StreamName, StreamSummary, TailEvent, Timestamp,
 };
 use weir_storage::command::{Change, Command, Expired, Reply, Target};
-use weir_storage::{Moment, RulesVersion};
+use weir_storage::{Moment, RulesVersion, Storage};
 
 use super::retention::{Kept, Policies};
+use crate::support;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Life {
@@ -26,7 +27,7 @@ pub(crate) struct Stream {
     pub(super) id: u64,
     pub(super) life: Life,
     pub(crate) content_type: ContentType,
-    lifetime: Lifetime,
+    pub(super) lifetime: Lifetime,
     created: Timestamp,
     updated: Timestamp,
     touched: Timestamp,
@@ -41,6 +42,8 @@ pub(crate) struct Stream {
     /// The request, the source's id, and whether the lifetime was inherited.
     fork: Option<(ForkRequest, u64, bool)>,
     pub(super) kept: Kept,
+    /// The body of its create, if the rules record that.
+    created_with: Option<Vec<u8>>,
 }
 
 impl Stream {
@@ -59,6 +62,7 @@ impl Stream {
     /// Milliseconds until it expires, unless it is renewed.
     fn left(&self, now: Moment) -> Option<i128> {
         let (end, now) = match self.lifetime {
+            _ if self.kept.is_held => return None,
             Lifetime::Forever => return None,
             Lifetime::Ttl(seconds) => (self.touched.as_millis() + seconds * 1000, now.steady),
             Lifetime::ExpiresAt(at) => (at.as_millis(), now.wall),
@@ -176,7 +180,7 @@ pub(crate) struct World {
     pub(crate) streams: BTreeMap<StreamName, Stream>,
     ids: u64,
     changes: Vec<Change>,
-    rules: RulesVersion,
+    pub(super) rules: RulesVersion,
     pub(super) policies: Policies,
 }
 
@@ -296,8 +300,13 @@ impl World {
             producers: BTreeMap::new(),
             last_seq: None,
             fork: None,
+            created_with: self
+                .rules
+                .has(Feature::WholeBeginnings)
+                .then(|| create.payload.bytes().to_vec()),
             kept: Kept {
                 own_limits: limits,
+                is_held: self.retains_all(name),
                 ..Kept::default()
             },
         };
@@ -552,6 +561,27 @@ impl World {
         })
     }
 
+    /// Checks a store's list and metadata. The model has no tags, so it checks only that they tell a fork from its source.
+    pub(crate) fn compare_streams(&self, storage: &dyn Storage, request: &ListRequest, now: Moment) {
+        let mut page = storage.list_streams(request, now).unwrap();
+        for StreamSummary { name, metadata } in &mut page.streams {
+            assert_eq!(support::head(storage, name, now).as_ref(), Ok(&*metadata));
+            let history = std::mem::take(&mut metadata.history);
+            if let Some((source, base)) = &metadata.fork
+                && let Ok(source) = support::head(storage, source, now)
+            {
+                assert!(source.history.admits(history.label(*base)), "{name}");
+                let own = history.label(offset(base.position() + 1));
+                assert_eq!(
+                    source.history.admits(own),
+                    self.streams[name].created_with.is_none(),
+                    "{name}"
+                );
+            }
+        }
+        assert_eq!(page, self.list(request, now));
+    }
+
     pub(crate) fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
         match self.streams.get(name).filter(|stream| !stream.is_over(now)) {
             None => Err(HeadError::NotFound),
@@ -636,6 +666,10 @@ fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Create
     }
     if limits.is_limited() && limits != stream.kept.own_limits {
         return Err(CreateError::ConfigMismatch(Mismatch::Retention));
+    }
+    let body = &create.payload.bytes()[..];
+    if !body.is_empty() && stream.created_with.as_ref().is_some_and(|first| first != body) {
+        return Err(CreateError::ConfigMismatch(Mismatch::Body));
     }
     Ok(created(stream, CreateStreamResult::AlreadyExists))
 }
