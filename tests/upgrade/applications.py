@@ -95,9 +95,8 @@ class Application(Process):
 
         wait_until(all_have_advanced, f"the {self.language} application to advance beyond {dict(sent)}")
 
-    def finish(self, clients: Sequence[Client]) -> None:
-        """Ends the application. Without an error, all that it sent is acknowledged, so all witnesses and nodes must have it."""
-        self.stop()
+    def check(self, clients: Sequence[Client]) -> None:
+        """After a stop without an error, all that was sent is acknowledged, so all witnesses and nodes must have it."""
         self._read_journal()
         for name, seen in self._seen.items():
             for witness in REPLY_WITNESSES if _is_reply(name) else STREAM_WITNESSES:

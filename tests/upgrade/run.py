@@ -196,8 +196,10 @@ def rehearse(kind: Kind, commands: Mapping[str, Command], old: Path, new: Path, 
             during(belongings.check, load, "in the new version, saved offsets are read")
             wait_for_upload(bucket)
             for application in applications:
-                application.finish(load.client_per_node())
+                application.stop()
             finish(nodes, load, "after the upgrade")
+            for application in applications:
+                application.check(load.client_per_node())
             tier.recall(nodes[0])
             finish(nodes, load, "after the cold tier was recalled")
             check_joins(kind, nodes[0], home)
