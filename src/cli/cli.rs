@@ -101,13 +101,17 @@ impl Cli {
             Command::Cluster(args) => block_on(Builder::new_current_thread(), args.run())?,
             Command::Token(args) => block_on(Builder::new_current_thread(), args.run())?,
             Command::Config(args) => {
-                let (_, settings) = args.config.load()?;
+                let (config, settings) = args.config.load()?;
                 let text = if args.json {
                     config::to_json(&settings)
                 } else {
                     config::to_toml(&settings)
                 };
                 io::stdout().write_all(text.as_bytes()).map_err(ClientError::Output)?;
+                // After the output, which shows where the conflicting settings come from.
+                config
+                    .check_access(config::Mode::Serve)
+                    .map_err(weir_server::run::RunError::from)?;
             }
             Command::Stream(args) => block_on(Builder::new_current_thread(), args.run())?,
             Command::Subscription(args) => block_on(Builder::new_current_thread(), args.run())?,

@@ -15,8 +15,7 @@ use weir_test_kit::requests::http;
 use weir_test_kit::seeded;
 use weir_test_kit::wait::eventually;
 
-use super::operator::{admin, append, client, command, create, delete, stream};
-use super::tier::offset;
+use super::operator::{admin, append, client, command, create, delete, offset, stream};
 
 const STREAMS: usize = 4;
 
@@ -60,7 +59,7 @@ impl Reader<'_> {
     /// Reads from any node, with any limit and consistency, until the stream is closed.
     fn forwards(&mut self, live: &str) -> Vec<u64> {
         let mut read = Vec::new();
-        let mut next = offset(0);
+        let mut next = weir_protocol::Offset::ZERO.to_string();
         loop {
             let consistency = self.rng.choice(["", "&consistency=eventual"]).unwrap();
             let max_bytes = self.rng.choice([20, 200, 100_000]).unwrap();
@@ -267,7 +266,7 @@ fn lagging_replica_accepts_offset_of_newer_incarnation() {
             create(&url, "new");
             append(&url, "more");
             let mut connection = TcpStream::connect(cluster.ports().client(follower)).unwrap();
-            let target = format!("/v1/stream/{name}?consistency=eventual&offset={}", offset(3));
+            let target = format!("/v1/stream/{name}?consistency=eventual&offset={}", offset(&url, 3));
             write!(connection, "GET {target} HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
             connection
         }));

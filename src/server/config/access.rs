@@ -104,8 +104,11 @@ impl Config {
         public.into_iter().chain(advertised).filter_map(host_of).collect()
     }
 
-    /// Checked only when a server starts, so that `weir config` accepts each key by itself.
-    pub(crate) fn check_access(&self, mode: Mode) -> Result<(), AccessError> {
+    /// Checks that the settings for callers fit together.
+    ///
+    /// # Errors
+    /// [`AccessError`].
+    pub fn check_access(&self, mode: Mode) -> Result<(), AccessError> {
         self.check_files()?;
         self.check_jwt_grants()?;
         let has_token = self.auth_token_file.is_some();

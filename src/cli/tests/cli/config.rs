@@ -86,3 +86,9 @@ fn invalid_setting_names_key_source_and_allowed_values() {
         );
     }
 }
+
+#[test]
+fn config_refuses_what_a_start_would() {
+    let done = weir_test_kit::commands::run(&["config", "--auth", "off", "--auth-token-file", "token"]);
+    assert!(done.code == 2 && done.err.contains("auth is off"), "{}", done.err);
+}

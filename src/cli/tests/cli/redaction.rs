@@ -139,7 +139,11 @@ fn settings_print_no_secret() {
     assert!(files >= 11, "{files}");
 
     for json in [&[][..], &["--json"]] {
-        let printed = check(&[&["config", "--auth-jwks", &url], json].concat(), &[]).ok();
+        let printed = check(
+            &[&["config", "--auth-jwt-issuer=us", "--auth-jwks", &url], json].concat(),
+            &[],
+        )
+        .ok();
         assert!(printed.contains("https://***@example.org/keys?***"), "{printed}");
     }
     for (line, reason) in [
