@@ -64,6 +64,12 @@ impl MetaState {
         self.is_copy
     }
 
+    /// The id of the cluster whose data this one has begun with. Releases before cluster version 11 have not recorded it.
+    #[must_use]
+    pub fn original(&self) -> Option<&str> {
+        (!self.original.is_empty()).then_some(&self.original)
+    }
+
     /// Whether nodes need authentication.
     #[must_use]
     pub fn auth(&self) -> pb::Auth {

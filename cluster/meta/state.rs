@@ -36,6 +36,7 @@ pub struct MetaState {
     pub(crate) markers: pb::Markers,
     pub(crate) auth: pb::Auth,
     pub(crate) is_copy: bool,
+    pub(crate) original: String,
     pub(crate) last_point: Option<pb::BackupPoint>,
     pub(crate) leadership: crate::leadership::Leadership,
 }

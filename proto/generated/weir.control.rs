@@ -436,6 +436,8 @@ pub struct LostStream {
     pub is_deleted: bool,
     #[prost(string, repeated, tag = "4")]
     pub forks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, repeated, tag = "5")]
+    pub history: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinReply {

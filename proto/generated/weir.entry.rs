@@ -399,6 +399,8 @@ pub struct Retained {
     pub earliest: u64,
     #[prost(uint64, repeated, tag = "8")]
     pub history: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "9")]
+    pub snapshot_bytes: u64,
 }
 /// Ends a retain: the fork in the other group is gone, or was never created.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -43,6 +43,9 @@ pub struct State {
     /// From cluster version 11 on.
     #[prost(bool, tag = "29")]
     pub is_copy: bool,
+    /// The id of the cluster whose data this one has begun with.
+    #[prost(string, tag = "30")]
+    pub original: ::prost::alloc::string::String,
 }
 /// An operator's transfer of a group's leadership.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -377,7 +380,7 @@ pub struct Token {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -442,8 +445,10 @@ pub mod command {
         #[prost(message, tag = "32")]
         PinLeader(super::PinLeader),
         /// From cluster version 11 on.
-        #[prost(bool, tag = "33")]
-        SetCopy(bool),
+        #[prost(string, tag = "33")]
+        MarkCopy(::prost::alloc::string::String),
+        #[prost(message, tag = "34")]
+        Promote(super::Done),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

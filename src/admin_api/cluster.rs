@@ -50,6 +50,8 @@ pub struct Status {
     pub requires_auth: bool,
     /// Whether the cluster was neither restored nor copied from another one.
     pub began_empty: Option<bool>,
+    /// The id of that other cluster, if it is known.
+    pub original: Option<String>,
     /// Whether it was restored or copied, and has not been promoted. It sends no webhooks then.
     #[serde(default)]
     pub is_copy: bool,

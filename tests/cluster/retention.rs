@@ -317,7 +317,7 @@ fn limits_follow_precedence_and_survive_loss_and_restore() {
         "",
         &json!({"prefix": "logs", "retain_bytes": 4, "dry_run": true}),
     );
-    assert_eq!(document(preview)["drops"], json!({"bytes": 14, "streams": 1}));
+    assert_eq!(document(preview)["drops"], json!({"bytes": 28, "streams": 2}));
     for query in ["?dry_run=true", "?a=1&dryRun=All", "?dry-run", "?dry%5Frun=1"] {
         let policy = json!({"prefix": "logs", "retain_bytes": 4});
         assert_problem(post_policy(&cluster, query, &policy), "invalid-order");
@@ -362,7 +362,8 @@ fn limits_follow_precedence_and_survive_loss_and_restore() {
     becomes("logs/old", "[55,66]");
     assert_eq!(put("logs/new", unlimited), 201);
     becomes("logs/new", "[55,66]");
-    for name in ["logs/audit/1", "logs2", "logs/own"] {
+    becomes("logs/own", "[55,66]");
+    for name in ["logs/audit/1", "logs2"] {
         assert_holds(&url(name), all);
     }
     assert_eq!(

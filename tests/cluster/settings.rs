@@ -88,6 +88,13 @@ fn auth_is_turned_on_required_and_turned_off_node_by_node() {
     let backup = backup.to_str().unwrap();
     command(&cluster, 0, &["backup", backup]).unwrap();
     command(&cluster, 0, &["auth", "optional"]).unwrap();
+    let warned = command(&cluster, 0, &["status"]).unwrap_or_else(|output| output);
+    follow(&cluster, 0, &Printed::find(&warned, "weir cluster auth required")).unwrap();
+    command(&cluster, 0, &["auth", "optional"]).unwrap();
+    // Only a member can tell the node so.
+    restart(&mut cluster, 2, &on);
+    eventually("it has caught up", || status(&cluster)["settled"] == true);
+    restart(&mut cluster, 2, &[]);
     eventually("it serves", || read(&cluster, 2) == 200);
 
     // The backup has no token that would show its authentication.

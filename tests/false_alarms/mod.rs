@@ -13,7 +13,7 @@ fn error_fails_test_unless_fault_was_declared_first() {
     let home = scratch();
     let keys = home.path().join("missing").display().to_string();
     let start = |format| {
-        let flags = ["--auth", "on", "--auth-jwks", &keys, "--log-format", format];
+        let flags = ["--auth-jwt-issuer", "us", "--auth-jwks", &keys, "--log-format", format];
         let weir = Server::start_with(Storage::Memory, &flags);
         eventually("the error is logged", || {
             weir.log().contains("auth_jwks cannot be used")

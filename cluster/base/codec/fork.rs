@@ -117,6 +117,7 @@ pub(super) fn retained_to_pb(retained: &Retained) -> pb::Retained {
         depth: retained.depth,
         earliest: 0,
         history: retained.history.encode(),
+        snapshot_bytes: retained.snapshot_bytes,
     }
 }
 
@@ -129,6 +130,7 @@ pub(super) fn retained_from_pb(retained: pb::Retained) -> Result<Retained, Malfo
         inherited_lifetime: retained.inherited_lifetime,
         depth: retained.depth,
         history: history(&retained.history)?,
+        snapshot_bytes: retained.snapshot_bytes,
     })
 }
 

@@ -62,6 +62,7 @@ fn reference() -> Reference {
 fn retained() -> Retained {
     Retained {
         history: weir_protocol::History::default(),
+        snapshot_bytes: 0,
         reference: reference(),
         base: offset(10),
         content_type: content_type(),

@@ -37,6 +37,7 @@ impl Forks {
         let (fork_id, _) = uuid::Uuid::new_v4().as_u64_pair();
         let retained = Retained {
             history: weir_protocol::History::default(),
+            snapshot_bytes: 0,
             reference: Reference {
                 fork_id,
                 retained_at: self.router.group(name)?.reader.ask_steady(client).await?,

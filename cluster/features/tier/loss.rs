@@ -2,7 +2,7 @@
 
 use weir_admin_api::tier::{LostRange, LostStream};
 use weir_proto::control as pb;
-use weir_protocol::{Fault, Offset, StreamName};
+use weir_protocol::{Fault, History, Offset, StreamName};
 use weir_storage::StorageError;
 use weir_storage::contract::Storage;
 use weir_storage::features::tier::{self, LostPage};
@@ -18,7 +18,8 @@ pub(crate) const LOSS_ADVICE: &str =
 
 /// A stream whose own tiered data is partly lost. The offsets may lie within messages.
 pub(crate) fn lost_from_pb(group: u64, lost: pb::LostStream) -> LostStream {
-    let offset = |position| Offset::new(position).unwrap_or(Offset::MAX).to_string();
+    let history = History::decode(&lost.history).unwrap_or_default();
+    let offset = |position| history.label(Offset::new(position).unwrap_or(Offset::MAX)).to_string();
     let range = |pair: &[u64]| LostRange {
         from: offset(pair[0]),
         until: offset(pair[1]),
@@ -72,6 +73,7 @@ pub(crate) fn lost_to_pb(stream: tier::LostStream, max_ranges: usize) -> pb::Los
     pb::LostStream {
         name: stream.name.to_string(),
         ranges,
+        history: stream.history.encode(),
         is_deleted: stream.is_deleted,
         forks: stream.forks.iter().map(ToString::to_string).collect(),
     }

@@ -44,6 +44,11 @@ impl MetaState {
         }
     }
 
+    pub(crate) fn mark_copy(&mut self, original: String) {
+        self.is_copy = true;
+        self.original = original;
+    }
+
     pub(super) fn set_auth(&mut self, from: pb::Auth, to: pb::Auth) {
         if self.auth == from {
             self.auth = to;

@@ -94,8 +94,10 @@ pub enum Command {
 
     /// Sets the [epoch](crate::MetaState::epoch).
     SetEpoch(u64),
-    /// Marks the cluster as a [copy](crate::MetaState::is_copy), or promotes it.
-    SetCopy(bool),
+    /// Marks the cluster as a [copy](crate::MetaState::is_copy) of the one with this id.
+    MarkCopy(String),
+    /// Lets a copy take its original's place.
+    Promote,
     /// Sets [when the last backup was completed](crate::MetaState::backed_up_at).
     RecordBackup(u64),
     /// Sets the last backup point, and the time of the last backup.
@@ -142,7 +144,7 @@ impl Command {
             Self::UpdateToken { .. } => Some(Feature::TenantLimits),
             Self::SetAuth { .. } => Some(Feature::RequiredAuth),
             Self::SetEpoch(_) | Self::RecordBackup(_) => Some(Feature::Epochs),
-            Self::SetCopy(_) => Some(Feature::Promotion),
+            Self::MarkCopy(_) | Self::Promote => Some(Feature::Promotion),
             Self::RecordPoint(_) => Some(Feature::BackupPoints),
             Self::FinishRecoveryStep(_) => Some(Feature::Recovery),
             Self::ReserveMarker { .. } | Self::ConfirmMarker(_) | Self::ClaimBucket(_) => Some(Feature::BucketOwner),

@@ -57,7 +57,8 @@ impl From<&Command> for pb::Command {
             Command::CreateToken { name, token } => Kind::CreateToken(token_message(name, token)),
             Command::UpdateToken { name, token } => Kind::UpdateToken(token_message(name, token)),
             Command::RevokeToken(name) => Kind::RevokeToken(name.clone()),
-            Command::SetCopy(is_copy) => Kind::SetCopy(*is_copy),
+            Command::MarkCopy(original) => Kind::MarkCopy(original.clone()),
+            Command::Promote => Kind::Promote(pb::Done {}),
             Command::SetEpoch(epoch) => Kind::SetEpoch(*epoch),
             Command::RecordBackup(at) => Kind::RecordBackup(*at),
             Command::RecordPoint(point) => Kind::RecordPoint(*point),
@@ -154,7 +155,8 @@ impl TryFrom<pb::Command> for Command {
                 Self::UpdateToken { name, token }
             }
             Kind::RevokeToken(name) => Self::RevokeToken(name),
-            Kind::SetCopy(is_copy) => Self::SetCopy(is_copy),
+            Kind::MarkCopy(original) => Self::MarkCopy(original),
+            Kind::Promote(_) => Self::Promote,
             Kind::SetEpoch(epoch) => Self::SetEpoch(epoch),
             Kind::RecordBackup(at) => Self::RecordBackup(at),
             Kind::RecordPoint(point) => Self::RecordPoint(point),

@@ -35,6 +35,7 @@ impl From<&MetaState> for pb::State {
             markers: (state.markers != pb::Markers::default()).then(|| state.markers.clone()),
             auth: state.auth.into(),
             is_copy: state.is_copy,
+            original: state.original.clone(),
             last_point: state.last_point,
             cordoned_nodes: state.cordoned_nodes().iter().map(|node| node.0).collect(),
             pins: super::leadership::pin_messages(&state.leadership),
@@ -62,6 +63,7 @@ impl TryFrom<pb::State> for MetaState {
         let state = Self {
             auth: message.auth(),
             is_copy: message.is_copy,
+            original: message.original.clone(),
             last_point: message.last_point,
             leadership: super::leadership::leadership(message.cordoned_nodes, message.pins)?,
             recovery: message.recovery,

@@ -328,8 +328,8 @@ impl<'a> Planner<'a> {
             && self.recovery.copied_from.is_empty()
         {
             self.recovery.copied_from = cluster.id.0.to_be_bytes().to_vec().into();
-            cluster.id = id;
-            state.is_copy = true;
+            let original = std::mem::replace(&mut cluster.id, id);
+            state.mark_copy(original.to_string());
             state.markers = pb::Markers::default();
             state.backed_up_at = 0;
         }

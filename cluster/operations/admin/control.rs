@@ -85,7 +85,7 @@ impl Control {
     /// [`AdminError`].
     pub async fn promote(&self) -> Result<bool, AdminError> {
         let was_copy = self.state().is_copy();
-        self.commands.run(Command::SetCopy(false)).await?;
+        self.commands.run(Command::Promote).await?;
         Ok(was_copy)
     }
 }

@@ -74,6 +74,7 @@ impl Overview {
             differing_settings,
             requires_auth: self.settings.requires_auth(),
             began_empty: Some(state.epoch() & weir_meta::EPOCH_OF_COPY == 0),
+            original: state.original().map(ToOwned::to_owned),
             is_copy: state.is_copy(),
             recovery: last_recovery(&state),
             ..Status::default()

@@ -50,6 +50,9 @@ pub struct Provenance {
     /// Whether the cluster was neither restored nor copied from another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub began_empty: Option<bool>,
+    /// The id of that other cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub original: Option<String>,
     /// Whether the cluster was a copy that had not been promoted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_of_copy: bool,

@@ -255,7 +255,7 @@ fn fill_data_dir(
         commands.push(Identity::auth_command().encode());
     }
     commands.push(crate::features::streams::new_epoch().encode());
-    commands.push(Command::SetCopy(true).encode());
+    commands.push(Command::MarkCopy(manifest.cluster.clone()).encode());
     if state.cluster().is_some_and(|cluster| cluster.slots != slots) {
         let command = Command::SetSlots(slots.clone());
         commands.push(command.encode());
@@ -286,10 +286,10 @@ fn fill_data_dir(
         })?;
     }
 
-    let others = Inventory::last_manifests_around(backup);
+    let clusters = Inventory::manifests_around(backup);
     let mut revoked_tokens = Vec::new();
     for token in manifest.tokens.iter().cloned() {
-        if tokens::is_revoked(&token, manifest, &others) {
+        if tokens::is_revoked(&token, manifest, &clusters) {
             revoked_tokens.push(token.name);
         } else {
             commands.push(tokens::create_command(token).encode());

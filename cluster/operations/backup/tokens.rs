@@ -17,15 +17,14 @@ pub fn tokens_of(state: &MetaState) -> Vec<BackupToken> {
     state.tokens().iter().map(token).collect()
 }
 
-/// Whether one of the `others` shows that a token of the `restored` backup was revoked since: it is a later backup of the same cluster,
-/// or of one that has replaced it, and lacks the token.
-pub(super) fn is_revoked(token: &BackupToken, restored: &Manifest, others: &[Manifest]) -> bool {
+/// Whether a cluster had a token of the `restored` backup, and lacks it in its last backup. `clusters` has the first and the last
+/// backup of each. That another cluster lacks a token is no proof, as it may have been restored from before the token was created.
+pub(super) fn is_revoked(token: &BackupToken, restored: &Manifest, clusters: &[[Manifest; 2]]) -> bool {
+    let has_token = |manifest: &Manifest| manifest.tokens.iter().any(|kept| kept.hash == token.hash);
     let time = |manifest: &Manifest| (manifest.provenance.completed_at(), manifest.begun_at.clone());
-    others.iter().any(|other| {
-        let has_replaced = other.provenance.began_empty == Some(false) && !other.provenance.is_of_copy;
-        (other.cluster == restored.cluster || has_replaced)
-            && time(other) > time(restored)
-            && other.tokens.iter().all(|kept| kept.hash != token.hash)
+    clusters.iter().any(|[first, last]| {
+        let is_later_self = last.cluster == restored.cluster && time(last) > time(restored);
+        (is_later_self || has_token(first)) && !has_token(last)
     })
 }
 

@@ -202,6 +202,7 @@ pub(super) fn begin_manifest(client: &ApiClient, status: &Status, now: SystemTim
     let mut provenance = Provenance::default();
     provenance.had_auth = status.requires_auth;
     provenance.began_empty = status.began_empty;
+    provenance.original.clone_from(&status.original);
     provenance.is_of_copy = status.is_copy;
     Ok(Manifest {
         cluster: status.cluster.clone(),

@@ -104,7 +104,7 @@ fn start_advice(data_dir: &Path, tier_url: Option<&str>, requires_auth: bool) ->
         command += " --auth-token-file FILE";
         notes.push("The original had authentication, so the node does not start without it. FILE holds the operator's token, old or new.");
     }
-    notes.push("The cluster is a copy, and sends no webhooks. If it replaces the original, run `weir cluster promote` once it has started.");
+    notes.push("The cluster is a copy, with the policies and subscriptions of that time, and sends no webhooks. If it replaces the original, run `weir cluster promote` once it has started.");
     notes.push(
         "A backup contains no settings, so add the original cluster's other settings. Without its peer address and \
          its operator's token or peer certificates, old nodes that return cannot find this one, and serve beside it. \

@@ -3,14 +3,13 @@
 //! A browser on this machine runs the pages of any site. Such a page names its site in `Origin`. It can also make its own host name
 //! lead to this machine (DNS rebinding). Its reads then lack `Origin`, and name the site in `Host`.
 
-use std::net::IpAddr;
-
 use http::header::{ACCEPT_ENCODING, ACCEPT_LANGUAGE, FORWARDED, HOST, ORIGIN, REFERER, USER_AGENT, VIA};
 use http::request::Parts;
 use http::uri::Authority;
 use http::{Extensions, HeaderMap, Uri};
 
 use crate::connection::peer::Peer;
+pub use crate::connection::peer::is_local_connection;
 use crate::connection::proxies::parse_address;
 use crate::response::cors::Cors;
 use crate::response::problem::{Code, Problem};
@@ -32,12 +31,6 @@ impl Callers {
         };
         self != Self::Local || (Peer::of(extensions).is_none_or(|peer| peer.is_local) && !headers.iter().any(is_remote))
     }
-}
-
-/// Whether a connection from `remote` to `own` stays on this machine.
-#[must_use]
-pub fn is_local_connection(remote: IpAddr, own: IpAddr) -> bool {
-    remote.to_canonical().is_loopback() || remote == own
 }
 
 /// Why the client port does not serve this caller, if it does not.

@@ -12,7 +12,7 @@ use weir_protocol::{Fault, ListRequest, StreamName, Timestamp};
 use weir_subscription::api::SubscriptionApi;
 use weir_subscription::json::PublicKey;
 use weir_subscription::{
-    Acknowledgement, Answer, Claimed, Config, Created, ListOptions, Owner, Page, Pending, Reach, StreamPositions,
+    Acknowledgement, Answer, Claimed, Code, Config, Created, ListOptions, Owner, Page, Pending, Reach, StreamPositions,
     Subscription, SubscriptionFailure, Update,
 };
 
@@ -102,6 +102,12 @@ impl SubscriptionApi for SubscriptionGuard {
         base_url: &str,
     ) -> Result<Held<Created>, SubscriptionFailure> {
         self.require_reach(id, &config)?;
+        // The caller may become the owner of an existing subscription, with the links that were added since its create.
+        match self.subscriptions.get(client, id).await {
+            Ok(existing) => self.require_links(client, existing).await?,
+            Err(failure) if failure.code() == Code::NotFound => {}
+            Err(failure) => return Err(failure),
+        }
         let owner = owner(self.session.login());
         self.subscriptions.create(client, owner, id, config, base_url).await
     }

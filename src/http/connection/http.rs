@@ -23,11 +23,11 @@ use super::busy_body::BusyBody;
 use super::fragment::MAX_HEAD_BYTES;
 use super::guarded_io::GuardedIo;
 use super::head_timer::HeadTimer;
+use super::peer::is_local_connection;
 use super::peer::{Peer, Remote};
 use super::shutdown::ShutdownSignal;
 use super::socket::Socket;
 use super::table::{Connection, Open};
-use crate::authentication::callers::is_local_connection;
 
 /// The most header fields in an HTTP/1.1 request.
 const MAX_HEADER_FIELDS: usize = 100;

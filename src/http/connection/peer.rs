@@ -36,6 +36,12 @@ pub(super) struct Remote {
     pub(super) is_local: bool,
 }
 
+/// Whether a connection from `remote` to `own` stays on this machine.
+#[must_use]
+pub fn is_local_connection(remote: IpAddr, own: IpAddr) -> bool {
+    remote.to_canonical().is_loopback() || remote == own
+}
+
 impl Peer {
     pub(super) fn new(connection: Arc<Connection>, Remote { address, is_local }: Remote) -> Self {
         Self {

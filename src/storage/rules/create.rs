@@ -106,6 +106,7 @@ fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> R
             earliest: Offset::ZERO,
             fork: None,
             history: History::default(),
+            snapshot_bytes: 0,
         },
     };
     let payload = create.payload.clone();
@@ -127,6 +128,7 @@ fn create(overlay: &mut Overlay<'_>, command: &command::Create, at: Moment) -> R
     }
     if overlay.rules().has(Feature::WholeBeginnings) {
         record.created_with = Some(checksum(&payload));
+        record.retention.snapshot_bytes = origin.snapshot_bytes;
     }
     let earliest = origin.earliest;
     retention::created(overlay, name, &mut record, Window { earliest, ..window }, at)?;
@@ -252,7 +254,9 @@ fn same_fork(record: &StreamRecord, create: &Create) -> bool {
             let offset_matches = request.offset.is_none() || fork.requested_offset == request.offset;
             let as_requested = offset_matches && fork.sub_offset == request.sub_offset;
             let as_resolved = request.offset == Some(record.base) && request.sub_offset == 0;
-            fork.source == request.source && (as_requested || as_resolved)
+            // A fork of earlier rules has no tags to compare.
+            let has_history = |offset| record.created_with.is_none() || record.history.admits(offset);
+            fork.source == request.source && request.offset.is_none_or(has_history) && (as_requested || as_resolved)
         }
         _ => false,
     }

@@ -25,6 +25,8 @@ pub(crate) struct Origin {
     pub(crate) fork: Option<ForkRecord>,
     /// That of its source.
     pub(crate) history: History,
+    /// The size of the snapshot that it inherits, or 0.
+    pub(crate) snapshot_bytes: u64,
 }
 
 /// Checks a fork's request against its source, and finds the boundary. `resolved` is the boundary if it was found by
@@ -76,10 +78,11 @@ pub(crate) fn resolve(
         return refused(CreateError::ForkOffsetInvalid);
     }
     Ok(Origin {
-        history: source.history,
+        snapshot_bytes: snapshot::inherited_bytes(&source, base),
         base,
         earliest,
-        lifetime: source.lifetime.inherited_by_fork(lifetime),
+        lifetime: source.lifetime_at(at.wall).inherited_by_fork(lifetime),
+        history: source.history,
         fork: Some(ForkRecord {
             source: request.source.clone(),
             source_id: source.id,

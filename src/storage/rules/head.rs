@@ -26,7 +26,7 @@ pub(crate) fn describe(record: StreamRecord, now: Moment) -> StreamMetadata {
     let record = record.for_readers();
     StreamMetadata {
         incarnation: record.incarnation(),
-        lifetime: record.lifetime,
+        lifetime: record.lifetime_at(now.wall),
         next_offset: record.next_offset(),
         closed: record.closed,
         total_bytes: record.tail.position() - record.base.max(record.earliest()).position(),

@@ -149,6 +149,8 @@ fn begin_in_new(
     }
     let mut record = StreamRecord::new(overlay.allocate_id()?, part.content_type.clone(), part.lifetime, at);
     record.state = weir_mutant::instead(Mutant::PublishEachPart, State::Importing, || State::Live);
+    // Nothing says with which messages its source was created, so it confirms no create that has any.
+    record.created_with = overlay.rules().has(Feature::WholeBeginnings).then_some(0);
     record.writer = part.writer_timeout.map(|seconds| WriterTimeout::new(seconds, at));
     start_at(overlay, name, &mut record, part.retention, part.start, at)?;
     Ok(record)

@@ -144,6 +144,9 @@ fn apply(overlay: &mut Overlay<'_>, command: Command, at: Moment) -> Result<Repl
         Command::Touch(command) => Reply::Touch(touch::touch(overlay, &command.name, at)?),
         Command::Expire(command) => Reply::Expire(expire::expire(overlay, command.cutoff, command.limit, at)?),
         Command::Upgrade(upgrade) => {
+            if upgrade.rules.has(Feature::BindingPolicies) && !overlay.rules().has(Feature::BindingPolicies) {
+                retention::policy::bind_holds(overlay)?;
+            }
             tier::upgrade(overlay, upgrade.rules, at)?;
             subscriptions::upgrade(overlay, upgrade.rules)?;
             Reply::Upgrade(())

@@ -51,6 +51,7 @@ pub(crate) fn retain(
         inherited_lifetime: retain.lifetime == Lifetime::Forever,
         depth,
         history: origin.history,
+        snapshot_bytes: origin.snapshot_bytes,
     };
     Ok((retained, origin.earliest))
 }
@@ -102,6 +103,7 @@ pub(crate) fn adopt(
         lifetime: retained.lifetime,
         base: retained.base,
         history: retained.history,
+        snapshot_bytes: retained.snapshot_bytes,
         earliest: earliest.min(retained.base),
         fork: Some(ForkRecord {
             source: retained.reference.source,

@@ -26,6 +26,14 @@ pub(super) fn inherit(fork: &mut StreamRecord, snapshot: u64) {
     fork.retention.snapshot = inherited.contains(&snapshot).then_some(snapshot);
 }
 
+/// The size of the snapshot that a fork at `base` inherits, or 0.
+pub(super) fn inherited_bytes(source: &StreamRecord, base: Offset) -> u64 {
+    match source.retention.snapshot {
+        Some(start) if start < base.position() => source.retention.snapshot_bytes,
+        _ => 0,
+    }
+}
+
 /// Whether a position lies inside the stream's snapshot.
 pub(super) fn is_cut_at(record: &StreamRecord, position: u64) -> bool {
     let bytes = record.retention.snapshot_bytes;

@@ -18,6 +18,7 @@ suite!(
     age_limit_keeps_period_with_small_excess,
     delayed_sweep_follows_later_policy,
     upgrade_puts_own_limits_under_a_policy_only_when_that_changes,
+    hold_reaches_earlier_streams_and_leaves_their_lifetimes_whole,
 );
 
 fn upgrade(store: &Store) {
@@ -322,4 +323,40 @@ fn upgrade_puts_own_limits_under_a_policy_only_when_that_changes(store: &mut Sto
         sweep(store);
         assert_eq!(store.texts("s") == ["kept"], is_kept, "{revision}");
     }
+}
+
+fn hold_reaches_earlier_streams_and_leaves_their_lifetimes_whole(store: &mut Store) {
+    store.apply(vec![commands::upgrade(RulesVersion::new(10).unwrap())]);
+    set_policy(store, 1, None, None);
+    let end = store.at().wall.plus_seconds(10);
+    for (stream, lifetime) in [("ttl", Lifetime::Ttl(10)), ("instant", Lifetime::ExpiresAt(end))] {
+        store.created(
+            stream,
+            weir_protocol::Create {
+                lifetime,
+                ..text_stream()
+            },
+        );
+        store.append(stream, text("kept")).unwrap();
+    }
+    sweep(store);
+    upgrade(store);
+    sweep(store);
+    store.pass_seconds(60);
+    assert_eq!([store.texts("ttl"), store.texts("instant")], [["kept"], ["kept"]]);
+    store.created("fork", fork("instant", None, 0));
+
+    let preview = UsageQuery {
+        preview: Some(PolicySet::default()),
+        ..UsageQuery::default()
+    };
+    assert_eq!(store.storage().usage(&preview, store.at()).unwrap().drops.bytes, 4);
+    set_policy(store, 2, Some(1000), None);
+    sweep(store);
+    assert_eq!(
+        ["ttl", "instant", "fork"].map(|stream| store.head(stream).is_ok()),
+        [true, false, true]
+    );
+    store.pass_seconds(11);
+    assert!(store.head("ttl").is_err());
 }

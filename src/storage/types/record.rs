@@ -55,7 +55,7 @@ pub struct StreamRecord {
     pub(crate) history: History,
     /// See [`crate::command::Append::epoch`]. That of the last append with messages.
     pub(crate) epoch: u32,
-    /// The checksum of the messages with which it was created. `None` if it was imported, or is from before version 11 of the rules.
+    /// The checksum of the messages with which it was created. `None` if it is from before version 11 of the rules.
     pub(crate) created_with: Option<u32>,
 }
 
@@ -292,6 +292,14 @@ impl StreamRecord {
             return None;
         }
         self.lifetime.deadline(self.touched_at)
+    }
+
+    /// The lifetime that clients see, and that forks and copies get. One that a policy has outlasted would end them at once.
+    pub(crate) fn lifetime_at(&self, wall: Timestamp) -> Lifetime {
+        match self.lifetime {
+            Lifetime::ExpiresAt(end) if end <= wall && self.retention.retains_all() => Lifetime::Forever,
+            lifetime => lifetime,
+        }
     }
 
     /// When it expires, on the wall clock.

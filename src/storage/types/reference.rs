@@ -110,6 +110,8 @@ pub struct Retained {
     pub depth: u32,
     /// The source's history.
     pub history: History,
+    /// The size of the snapshot that the fork inherits, or 0.
+    pub snapshot_bytes: u64,
 }
 
 /// A fork's boundary in its source, found by reading, because the bytes before it are in another group.

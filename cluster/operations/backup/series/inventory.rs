@@ -325,5 +325,6 @@ fn read_summary(location: &Folder) -> Result<Summary, BackupError> {
         run: manifest.provenance.run(),
         began_empty: began_empty.or(manifest.provenance.began_empty),
         is_of_copy: manifest.provenance.is_of_copy,
+        original: manifest.provenance.original,
     })
 }

@@ -263,6 +263,8 @@ pub(super) struct Summary {
     pub(super) run: Option<Range<SystemTime>>,
     /// Whether its cluster was neither restored nor copied from another one. Earlier releases record that only in points.
     pub(super) began_empty: Option<bool>,
+    /// The id of the cluster whose data its cluster has begun with.
+    pub(super) original: Option<String>,
     /// Whether its cluster was a copy that had not been promoted.
     pub(super) is_of_copy: bool,
 }

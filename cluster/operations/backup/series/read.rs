@@ -8,7 +8,7 @@ use weir_bucket::Folder;
 
 use super::gaps::{Gap, gaps};
 use super::inventory::{Inventory, ListedBackup, Scope};
-use super::listing::{BackupState, Details as _, Member};
+use super::listing::{BackupState, Choice, Details as _, Member};
 use super::select::{choices, refusal, select, time_of};
 use super::timeline::select_since;
 use crate::operations::backup::folder::subfolder;
@@ -55,27 +55,29 @@ impl Restorable {
 }
 
 impl Inventory {
-    /// The last readable manifest of each cluster in the series that a backup or a point belongs to. There are none if that cannot
-    /// be listed, as reading a backup needs no permission to list.
-    pub(in super::super) fn last_manifests_around(backup: &Folder) -> Vec<Manifest> {
-        let folder = names::chain_of(backup).map_or_else(|| backup.clone(), |(chain, _)| chain);
+    /// The first and the last readable manifest of each cluster in the series that a backup or a point belongs to. There are none if
+    /// that cannot be listed, as reading a backup needs no permission to list.
+    pub(in super::super) fn manifests_around(backup: &Folder) -> Vec<[Manifest; 2]> {
+        // A link such as `latest` does not show where the series is.
+        let real_path = (!backup.is_bucket())
+            .then(|| std::fs::canonicalize(backup.path()).ok())
+            .flatten();
+        let backup = real_path.map_or_else(|| backup.clone(), |path| Folder::directory(&path));
+        let folder = names::chain_of(&backup).map_or(backup, |(chain, _)| chain);
         let name = folder.path().file_name().and_then(|name| name.to_str());
         let parent = name.and_then(names::cluster_of).and_then(|_| folder.parent());
         let series = parent.and_then(|parent| Self::load(&parent).ok());
         let Some(series) = series.or_else(|| Self::load(&folder).ok()) else {
             return Vec::new();
         };
-        let mut manifests = BTreeMap::new();
-        for member in series.listing.finished().rev().chain(&series.listing.top_level) {
-            let last: &mut Option<Manifest> = manifests.entry(member.cluster()).or_default();
-            if last.is_none() {
-                let choices = choices(member, &series, None).unwrap_or_default();
-                *last = choices
-                    .iter()
-                    .find_map(|choice| Manifest::read(&series.location(choice).ok()?).ok());
-            }
+        let mut by_cluster: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for member in series.listing.top_level.iter().chain(series.listing.finished()) {
+            let oldest_first = choices(member, &series, None).unwrap_or_default().into_iter().rev();
+            by_cluster.entry(member.cluster()).or_default().extend(oldest_first);
         }
-        manifests.into_values().flatten().collect()
+        let read = |choice: &Choice<'_>| Manifest::read(&series.location(choice).ok()?).ok();
+        let ends = |own: &Vec<Choice<'_>>| Some([own.iter().find_map(read)?, own.iter().rev().find_map(read)?]);
+        by_cluster.values().filter_map(ends).collect()
     }
 
     /// All backups, in the order in which they began.

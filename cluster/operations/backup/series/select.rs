@@ -158,10 +158,20 @@ fn refuse_unrelated(listing: &Listing, details: &impl Details, selected: &Choice
     let Some(foreign) = last_foreign(listing, details, selected.member) else {
         return Ok(());
     };
-    let is_of_copy = details.summary(selected).is_some_and(|summary| summary.is_of_copy);
+    let summary = details.summary(selected).unwrap_or_default();
+    let is_missing = |original: &String| {
+        let top_level = listing
+            .top_level
+            .as_ref()
+            .and_then(|member| details.summary(&Choice::whole(member)));
+        !listing.finished().any(|member| member.is_of(original)) && top_level.is_none_or(|top| top.cluster != *original)
+    };
     let cluster = match began_empty(listing, details, selected)? {
         Some(true) => "began empty, so it lacks the streams of the earlier clusters in this series",
-        Some(false) if is_of_copy => "is a copy, and was not promoted",
+        Some(false) if summary.is_of_copy => "is a copy, and was not promoted",
+        Some(false) if summary.original.as_ref().is_some_and(is_missing) => {
+            "was restored from one that has no backup in this series"
+        }
         Some(false) => return Ok(()),
         None => "may not have the streams of the earlier clusters in this series",
     };

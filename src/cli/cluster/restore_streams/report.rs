@@ -11,6 +11,7 @@ use weir_server::text::shown_lines;
 
 use super::super::backups;
 use super::RestoreStreamsArgs;
+use super::choose::timestamp;
 use super::choose::{Choice, Later, name_of, show};
 use super::decide::Outcome;
 use super::transfer::Transfer;
@@ -161,7 +162,9 @@ impl Report<'_> {
                 )
             }
             _ if outcome.exit().is_some() => format!("{name}: {reason}"),
-            (Outcome::Expired(_), _) if !matches!(source.lifetime(), Lifetime::ExpiresAt(_)) => {
+            (Outcome::Expired(_), _)
+                if !matches!(source.lifetime_at(timestamp(SystemTime::now())), Lifetime::ExpiresAt(_)) =>
+            {
                 let mut points = vec![self.first_point_of(transfer), self.point_of(transfer)];
                 points.dedup();
                 let points = points.join(" (before a trim) or --at ");

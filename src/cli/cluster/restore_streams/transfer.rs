@@ -99,7 +99,7 @@ impl<'a> Transfer<'a> {
     }
 
     fn expired(&self) -> Option<Outcome> {
-        match self.source.backed_up.stream.lifetime() {
+        match self.source.backed_up.stream.lifetime_at(timestamp(SystemTime::now())) {
             Lifetime::ExpiresAt(end) if end <= timestamp(SystemTime::now()) => {
                 Some(Outcome::Expired(format!("it has expired at {}", end.to_rfc3339())))
             }

@@ -1,8 +1,10 @@
 //! Creates or completes one stream atomically.
 
+use std::time::SystemTime;
 use weir_cluster::points::{LastSeen, Spool, Stream};
 use weir_protocol::{Lifetime, StreamName, headers};
 
+use super::choose::timestamp;
 use super::compare::Messages;
 use super::target::{RETRY_TIME, Target};
 use crate::client::{ClientError, FullResponse, Import, ImportError, Part, print_stderr};
@@ -108,7 +110,7 @@ pub(super) fn other_limits(head: &FullResponse, stream: &Stream) -> Vec<String> 
 
 /// The headers that create a stream with the same lifetime and limits.
 fn settings_of(stream: &Stream) -> Vec<(&'static str, String)> {
-    let mut settings = match stream.lifetime() {
+    let mut settings = match stream.lifetime_at(timestamp(SystemTime::now())) {
         Lifetime::Forever => Vec::new(),
         Lifetime::Ttl(seconds) => vec![(headers::STREAM_TTL, seconds.to_string())],
         Lifetime::ExpiresAt(end) => vec![(headers::STREAM_EXPIRES_AT, end.to_rfc3339())],

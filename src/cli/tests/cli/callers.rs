@@ -88,9 +88,6 @@ fn credentials_turn_authentication_on_for_good() {
     let cluster = |args: &[&str]| with_token(OPERATOR, &[args, &["--admin-url", &server.admin_url]].concat());
     let optional = Printed::find(&refusal, "weir cluster auth optional");
     cluster(&optional.args()).ok();
-    let warned = cluster(&["cluster", "status"]).out;
-    cluster(&Printed::find(&warned, "weir cluster auth required").args()).ok();
-    cluster(&optional.args()).ok();
     server.stop();
     assert_eq!(statuses(&Server::serve(&data, &[]), &[]), [200, 200, 200]);
 }

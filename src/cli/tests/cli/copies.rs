@@ -98,7 +98,9 @@ fn restore_leaves_out_a_token_that_a_later_backup_lacks() {
     back_up();
 
     let data_dir = home.path().join("data");
-    let done = restore(&first_point, &data_dir);
+    let link = home.path().join("chosen");
+    std::os::unix::fs::symlink(first_point.parent().unwrap().parent().unwrap(), &link).unwrap();
+    let done = restore(&link.join("points").join(first_point.file_name().unwrap()), &data_dir);
     assert!(done.err.contains("as revoked: leaked\n"), "{}", done.err);
     let restored = serve(&data_dir, &flags);
     let list = format!("{}/v1/streams", restored.url);
@@ -130,6 +132,21 @@ fn restore_chooses_only_a_cluster_that_has_replaced_the_earlier_one() {
         .unwrap();
     back_up(&copy);
     restore(&series, &home.path().join("second")).ok();
+
+    let elsewhere = home.path().join("elsewhere");
+    Server::start(Storage::Redb)
+        .cluster(&["backup", elsewhere.to_str().unwrap()])
+        .ok();
+    restore(&elsewhere, &home.path().join("stranger")).ok();
+    let stranger = serve(&home.path().join("stranger"), &[]);
+    stranger.cluster(&["promote"]).ok();
+    back_up(&stranger);
+    let refusal = restore(&series, &home.path().join("third"));
+    assert!(
+        refusal.code != 0 && refusal.err.contains("no backup in this series"),
+        "{}",
+        refusal.err
+    );
 
     back_up(&Server::start(Storage::Redb));
     let refusal = restore(&series, &home.path().join("third"));

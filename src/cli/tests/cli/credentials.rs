@@ -100,4 +100,24 @@ fn subscription_ends_with_its_jwt_unless_a_later_one_renews_it() {
 
     let ends = [1000, 3000, 2000].map(|seconds| subscribe("renewed", seconds).unwrap());
     assert!(ends[0] < ends[1] && ends[1] == ends[2], "{ends:?}");
+
+    // A later JWT that may not read a linked stream renews nothing.
+    let url = server.stream_url("__ds/subscriptions/renewed");
+    succeed(
+        "POST",
+        &format!("{url}/streams"),
+        &operator,
+        r#"{"streams":["secret"]}"#,
+    );
+    let grants = ["subscribe:renewed", "read:in", "append:wakes"];
+    let claims = json!({"sub": "ada", "exp": 253_402_300_000_u64, "weir": grants}).to_string();
+    let bearer = format!("Bearer {}", sign(OPERATOR.as_bytes(), &claims));
+    let config = json!({"type": "pull-wake", "pattern": "in/*", "wake_stream": "wakes"}).to_string();
+    let response = server.send(
+        "PUT",
+        "__ds/subscriptions/renewed",
+        &[("authorization", &bearer)],
+        &config,
+    );
+    assert_eq!(response.status(), 403);
 }

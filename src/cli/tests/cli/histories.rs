@@ -101,6 +101,11 @@ fn fork_shares_only_the_inherited_offsets_and_all_of_them_sort() {
         assert_eq!(read(&server, name, &shared).unwrap(), "[3]");
         assert_eq!(read(&server, name, &later), Err(410));
         assert_eq!(read(&server, "source", &own), Err(410));
+        let foreign = format!("0000000000000001{}", &shared[16..]);
+        assert_eq!(
+            server.send("PUT", name, &[fork[0], (fork[1].0, &foreign)], "").status(),
+            409
+        );
     }
 }
 
@@ -122,6 +127,7 @@ fn restore_keeps_the_offsets_of_its_messages_and_refuses_the_lost_ones() {
     // The same holds for a stream that is brought back into the running cluster.
     original.send("DELETE", "s", &[], "");
     original.cluster(&["restore-streams", &path("backup"), "s"]).ok();
+    assert_eq!(original.send("PUT", "s", &[], "[7]").status(), 409);
     write(&original, "POST", "s", &[], "[5,6]");
     assert_eq!(read(&original, "s", &saved).unwrap(), "[5,6]");
     assert_eq!(read(&original, "s", &lost), Err(410));
@@ -149,6 +155,9 @@ fn read_from_a_snapshot_is_right_or_refused() {
         ("stream-fork-sub-offset", "1"),
     ];
     assert_eq!(server.send("PUT", "half", &half, "").status(), 400);
+    write(&server, "PUT", "whole", &half[..1], "");
+    let of_fork = [("stream-forked-from", "/v1/stream/whole"), half[1], half[2]];
+    assert_eq!(server.send("PUT", "half", &of_fork, "").status(), 400);
     server.send("POST", "s", &[("weir-trim-before", &end)], "");
     assert_eq!(read(&server, "s", "snapshot"), Err(410));
 }

@@ -112,6 +112,16 @@ pub(super) fn install(overlay: &mut Overlay<'_>, set: GroupPolicies) -> Result<b
     Ok(true)
 }
 
+/// Lets the policies that retain all reach the streams of earlier rules. That drops nothing, so it need not wait for a change.
+pub(crate) fn bind_holds(overlay: &mut Overlay<'_>) -> Result<(), StorageError> {
+    let (from, until) = Key::policies();
+    let states: Vec<PolicyState> = entry::decode_all(&overlay.entries(&from, &until, usize::MAX)?)?;
+    let mut holds = states
+        .iter()
+        .filter(|state| state.policy.retention == Some(Limits::default()));
+    holds.try_for_each(|state| Scan::of(state).restart(overlay))
+}
+
 /// Advances the first unfinished scan by up to `limit` streams.
 pub(super) fn scan(overlay: &mut Overlay<'_>, limit: usize, at: Moment) -> Result<(), StorageError> {
     let (from, until) = Key::scans();
@@ -150,7 +160,10 @@ pub(super) fn refresh(
     at: Moment,
 ) -> Result<(), StorageError> {
     let revision = overlay.entry(&Key::Revision.encode())?.unwrap_or(0);
-    if revision == record.retention.revision {
+    let may_bind = overlay.rules().has(Feature::BindingPolicies);
+    let awaits_hold =
+        may_bind && !record.retention.is_bound && record.retention.policy_limits == Some(Limits::default());
+    if revision == record.retention.revision && !awaits_hold {
         return Ok(());
     }
     // The policies that cover the stream, each with its path, longest path first. A path's own policy precedes the pattern
@@ -173,11 +186,13 @@ pub(super) fn refresh(
     let retaining = covering.iter().find(|(_, state)| state.policy.retention.is_some());
     let limits = retaining.and_then(|(_, state)| state.policy.retention);
     let retained_all = record.retention.retains_all();
-    if overlay.rules().has(Feature::BindingPolicies) {
+    if may_bind {
         record.retention.is_bound |= limits != record.retention.policy_limits || limits == Some(Limits::default());
     }
     record.retention.policy_limits = limits;
     if record.state == State::Live && record.retention.retains_all() != retained_all {
+        // Reads have not renewed a TTL while it had no effect.
+        record.touch(at);
         overlay.index_deadline(name, record, at);
     }
     record.retention.deletes_when_empty = retaining.is_some_and(|(_, state)| state.delete_when_empty);

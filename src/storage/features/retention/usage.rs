@@ -107,6 +107,7 @@ fn drops(mut record: StreamRecord, policy: Option<Limits>, at: Moment) -> Option
     }
     let retained_all = record.retention.retains_all();
     record.retention.policy_limits = policy;
+    record.touch(at);
     let retention = &record.retention;
     let tail = record.tail;
     let limits = if retained_all { retention.limits() } else { policy? };

@@ -28,6 +28,8 @@ pub struct LostStream {
     pub name: StreamName,
     /// The lost positions that it or its forks still need.
     pub ranges: Vec<Range<u64>>,
+    /// The tags of those positions.
+    pub history: weir_protocol::History,
     /// Whether it is deleted, and only kept for its forks.
     pub is_deleted: bool,
     /// Some of the forks that have inherited lost bytes, or may have, if they are from before version 5. For a deleted
@@ -167,6 +169,7 @@ fn describe(view: &dyn View, name: StreamName, record: &StreamRecord) -> Result<
     Ok(Some(LostStream {
         name,
         ranges,
+        history: record.history.clone(),
         is_deleted,
         forks,
     }))

@@ -92,7 +92,11 @@ impl Run {
         for name in Vec::from_iter(streams.map(|(name, _)| name.clone())) {
             let is_held = storage.head(&name, LONG_AGO.into()).unwrap().expires_at.is_none();
             let is_wanted = self.world.retains_all(&name);
-            let kept = &mut self.world.streams.get_mut(&name).unwrap().kept;
+            let stream = self.world.streams.get_mut(&name).unwrap();
+            if stream.kept.is_held != is_held {
+                stream.renew(self.store.at());
+            }
+            let kept = &mut stream.kept;
             assert!(
                 is_held == is_wanted || (is_scanning && is_held == kept.is_held),
                 "{name}"

@@ -94,7 +94,14 @@ impl Stream {
         now.settled >= end || end > self.created && lived
     }
 
-    fn renew(&mut self, at: Moment) {
+    fn lifetime_at(&self, now: Moment) -> Lifetime {
+        match self.lifetime {
+            Lifetime::ExpiresAt(end) if self.kept.is_held && end <= now.wall => Lifetime::Forever,
+            lifetime => lifetime,
+        }
+    }
+
+    pub(super) fn renew(&mut self, at: Moment) {
         if matches!(self.lifetime, Lifetime::Ttl(_)) {
             self.touched = self.touched.max(at.steady);
         }
@@ -121,7 +128,7 @@ impl Stream {
             history: weir_protocol::History::default(),
             incarnation: self.incarnation(),
             content_type: self.content_type.clone(),
-            lifetime: self.lifetime,
+            lifetime: self.lifetime_at(now),
             next_offset: offset(self.tail()),
             closed: self.closed,
             total_bytes: self.tail() - self.base().max(self.kept.earliest),
@@ -376,7 +383,7 @@ impl World {
         stream.content_type = source.content_type.clone();
         let inherits = create.lifetime == Lifetime::Forever;
         if inherits {
-            stream.lifetime = source.lifetime;
+            stream.lifetime = source.lifetime_at(at);
         }
         stream.fork = Some((request.clone(), source.id, inherits));
         Ok(())

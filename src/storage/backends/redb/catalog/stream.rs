@@ -83,10 +83,10 @@ impl Stream {
         &self.record.content_type
     }
 
-    /// Its TTL or expiry time.
+    /// Its TTL or expiry time, unless a policy has kept it beyond that until the time `wall`.
     #[must_use]
-    pub fn lifetime(&self) -> Lifetime {
-        self.record.lifetime
+    pub fn lifetime_at(&self, wall: Timestamp) -> Lifetime {
+        self.record.lifetime_at(wall)
     }
 
     /// The limits that it was created with, without those of a policy.
