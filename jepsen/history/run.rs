@@ -16,6 +16,9 @@ pub struct Run {
     /// so successive reads may go backwards.
     #[serde(default)]
     pub replication: u32,
+    /// Whether the nodes begin with the last release, so that streams may follow its rules.
+    #[serde(default)]
+    pub is_upgrade: bool,
     /// The seed.
     pub seed: u64,
     /// Duration of the load, in seconds.

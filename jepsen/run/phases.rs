@@ -367,6 +367,7 @@ pub(super) fn head(options: &RunOptions, place: Place, setup: &Setup, kinds: &[K
     });
     let now = chrono::Utc::now();
     Run {
+        is_upgrade: false,
         workload: options.workload.name().to_owned(),
         nemeses: kinds.iter().map(|kind| kind.name().to_owned()).collect(),
         nodes: options.nodes,

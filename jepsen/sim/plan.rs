@@ -186,6 +186,7 @@ impl Plan {
             workload: names.join("+"),
             nodes: u32::try_from(self.cluster.nodes).unwrap_or(u32::MAX),
             replication: 3,
+            is_upgrade: self.upgrade.is_some(),
             seed: self.seed,
             time_s: self.load.as_secs(),
             place: "simulation".to_owned(),

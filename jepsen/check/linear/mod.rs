@@ -31,7 +31,7 @@ pub(crate) fn check(view: &View<'_>) -> Check {
             findings.figure("streams-not-modelled", 1);
             continue;
         }
-        let calls = Call::of(stream);
+        let calls = Call::of(stream, view.history.run.is_upgrade);
         if calls.len() > MAX_CALLS {
             findings.figure("streams-too-long", 1);
             if !stream.one_life {

@@ -35,15 +35,21 @@ pub(crate) struct Call<'h> {
     op: &'h Op,
     answer: Option<&'h Answer>,
     refusal: Option<&'h Failure>,
+    /// Whether a create may confirm a stream that began with other messages, as the last release does.
+    may_ignore_body: bool,
 }
 
 impl<'h> Call<'h> {
     /// The operations on a stream that change or reveal its state, in the order of their invokes.
-    pub(crate) fn of(stream: &Stream<'h>) -> Vec<Self> {
+    pub(crate) fn of(stream: &Stream<'h>, may_ignore_body: bool) -> Vec<Self> {
         stream
             .operations
             .iter()
             .filter_map(|operation| Self::new(operation))
+            .map(|call| Self {
+                may_ignore_body,
+                ..call
+            })
             .collect()
     }
 
@@ -67,6 +73,7 @@ impl<'h> Call<'h> {
             op: &operation.op,
             answer,
             refusal,
+            may_ignore_body: false,
         })
     }
 
@@ -121,7 +128,7 @@ impl<'h> Call<'h> {
                 };
                 Some(Some(Rc::new(life.at(self.answer.and_then(|answer| answer.next))?)))
             }
-            (Some(life), Some(false)) if life.confirms(messages, close) => {
+            (Some(life), Some(false)) if life.confirms(if self.may_ignore_body { &[] } else { messages }, close) => {
                 let life = Life::clone(life);
                 Some(Some(Rc::new(life.at(self.answer.and_then(|answer| answer.next))?)))
             }

@@ -7,7 +7,11 @@ use super::{answer, is_refused};
 use crate::history::{History, Op, Operation, Retain, covers};
 
 /// The policies that set limits, or an exception from them.
-pub(super) struct Policies<'h>(Vec<Tenure<'h>>);
+pub(super) struct Policies<'h> {
+    tenures: Vec<Tenure<'h>>,
+    /// By the rules of the last release, a stream's own limits override all policies.
+    may_be_overridden: bool,
+}
 
 struct Tenure<'h> {
     prefix: &'h str,
@@ -24,7 +28,10 @@ impl<'h> Policies<'h> {
             matches!(operation.op, Op::SetPolicy(_) | Op::DeletePolicy { .. }) && !is_refused(operation)
         };
         let changes: Vec<&Operation> = history.operations.iter().filter(is_change).collect();
-        Self(changes.iter().filter_map(|set| Tenure::of(set, &changes)).collect())
+        Self {
+            tenures: changes.iter().filter_map(|set| Tenure::of(set, &changes)).collect(),
+            may_be_overridden: history.run.is_upgrade,
+        }
     }
 
     /// The limits that may have been in force up to `time_ns`, each with the last time at which it may have been.
@@ -38,7 +45,7 @@ impl<'h> Policies<'h> {
                 seconds: lower(own.seconds, policy.seconds),
             },
         };
-        let covering = || self.0.iter().filter(|tenure| covers(tenure.prefix, stream.name));
+        let covering = || self.tenures.iter().filter(|tenure| covers(tenure.prefix, stream.name));
         // A longer prefix overrides a shorter one for as long as it is certainly in force.
         let last_ns = |prefix: &str, end_ns: u64| {
             let longer = covering().filter(|other| other.prefix.len() > prefix.len());
@@ -46,6 +53,9 @@ impl<'h> Policies<'h> {
             overriding.map(|other| other.certain_ns.start).fold(end_ns, u64::min)
         };
         let mut limits = vec![(own, last_ns("", time_ns))];
+        if self.may_be_overridden && !own.is_unlimited() {
+            limits.push((own, time_ns));
+        }
         for tenure in covering() {
             let last_ns = last_ns(tenure.prefix, tenure.possible_ns.end.min(time_ns));
             if last_ns >= tenure.possible_ns.start {
