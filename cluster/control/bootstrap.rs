@@ -27,6 +27,7 @@ use weir_protocol::feature::OLDEST_SERVED_VERSION;
 
 use super::identity::Member;
 use super::reminder::Reminder;
+use super::settings::OwnSettings;
 use crate::base::history::Standing;
 use crate::base::limits::PING_INTERVAL;
 
@@ -74,6 +75,12 @@ pub enum BootstrapError {
     /// The list of nodes does not contain this node.
     #[error("the list of nodes does not contain this node's address {0}")]
     NotListed(String),
+    /// The node is told to join, but has been a cluster by itself.
+    #[error(
+        "this data directory has a cluster of its own, and clusters cannot be merged. To join the other nodes, move the \
+         directory aside, and start with an empty one. To go on alone, remove `join` and `nodes`"
+    )]
+    FormedAlone,
     /// A backup was restored on several nodes of one list.
     #[error(
         "this data directory was restored from a backup, but a node listed earlier in `nodes` belongs to another \
@@ -153,12 +160,25 @@ pub(crate) async fn bootstrap(description: &NodeDescription, peers: &Arc<Peers>)
 
 /// Checks, before a node forms a cluster, that no running cluster has a member at its address. The node may be that member, and
 /// have lost its disk. Never returns if there is such a cluster.
-pub(crate) async fn check_vacant(own_address: &str, standing: &Standing) {
+pub(crate) async fn check_vacant(own_address: &str, standing: &Standing, settings: &OwnSettings) {
     let on_loopback = own_address
         .parse::<SocketAddr>()
         .is_ok_and(|address| address.ip().is_loopback());
     tokio::time::sleep(if on_loopback { LOCAL_CALL_TIME } else { VISIT_TIME }).await;
     let mut reminder = Reminder::new();
+    // The members may have another token, or a release that proves nothing.
+    let since_refusal = || settings.0.as_ref()?.since_refused_peer();
+    let mut has_logged = false;
+    while since_refusal().is_some_and(|time| time < RESTART_TIME) {
+        if !std::mem::replace(&mut has_logged, true) || reminder.is_due() {
+            tracing::error!(
+                "this node has an empty data directory, and refuses nodes that keep calling it. It may be a member of \
+                 their cluster, so it forms none of its own. To join them, give it their auth_token_file and --join. If \
+                 they still run 0.1.0, use that release for this node too"
+            );
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
     let mut nodes = BTreeSet::new();
     while standing.was_called_by_a_member() {
         let had_none = nodes.is_empty();

@@ -57,6 +57,11 @@ pub trait NodeSettings: Send + Sync {
 
     /// Called with the node's stored state, before it calls other nodes, and with every later state.
     fn set_peer_proof(&self, proof: PeerProof);
+
+    /// The time since the peer port last refused a node that lacked a proof.
+    fn since_refused_peer(&self) -> Option<std::time::Duration> {
+        None
+    }
 }
 
 /// A node's settings, if it has any.
@@ -128,8 +133,11 @@ pub(crate) fn differences(by_node: &BTreeMap<u64, pb::SharedSettings>) -> BTreeM
 
 /// How the record should change, given for each node in use whether it has authentication, if that is known.
 fn next_auth(auth: Auth, nodes: &[Option<bool>]) -> Option<Auth> {
+    // A dead node must not keep the peer ports open. It needs authentication when it returns.
+    let have_it = nodes.iter().filter(|has_auth| **has_auth == Some(true)).count();
+    let is_on = have_it * 2 > nodes.len() && !nodes.contains(&Some(false));
     match auth {
-        Auth::Optional | Auth::Lapsed if nodes.iter().all(|has_auth| *has_auth == Some(true)) => Some(Auth::Required),
+        Auth::Optional | Auth::Lapsed if is_on => Some(Auth::Required),
         Auth::Ending if nodes.contains(&Some(false)) => Some(Auth::Optional),
         _ => None,
     }
@@ -224,6 +232,8 @@ mod tests {
             (Auth::Optional, &[on, on][..], Some(Auth::Required)),
             (Auth::Optional, &[on, None], None),
             (Auth::Optional, &[on, off], None),
+            (Auth::Optional, &[on, on, None], Some(Auth::Required)),
+            (Auth::Optional, &[on, on, off], None),
             (Auth::Required, &[off, off], None),
             (Auth::Required, &[off], None),
             (Auth::Lapsed, &[off, on], None),

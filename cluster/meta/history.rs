@@ -70,6 +70,12 @@ impl MetaState {
         (!self.original.is_empty()).then_some(&self.original)
     }
 
+    /// The hashes of the last tokens that were revoked. Backups record them, so that no restore brings one back.
+    #[must_use]
+    pub fn revoked_tokens(&self) -> &[[u8; 32]] {
+        &self.revoked_tokens
+    }
+
     /// Whether nodes need authentication.
     #[must_use]
     pub fn auth(&self) -> pb::Auth {

@@ -29,6 +29,7 @@ pub struct MetaState {
     pub(crate) last_replica_id: u64,
     /// The tokens by name.
     pub(crate) tokens: BTreeMap<String, TokenInfo>,
+    pub(crate) revoked_tokens: Vec<[u8; 32]>,
     pub(crate) epoch: u64,
     pub(crate) backed_up_at: u64,
     pub(crate) splits: crate::split::Splits,

@@ -11,7 +11,7 @@ use super::data_directory::DataDirectory;
 use super::meta_replica::Meta;
 use super::options::{NodeOptions, OpenError};
 use crate::base::limits::LEADER_PAUSE;
-use crate::control::{CommandError, Commands, Identity, Member, NodeDescription, in_use};
+use crate::control::{BootstrapError, CommandError, Commands, Identity, Member, NodeDescription, in_use};
 use crate::replication::replicas::{GROUPS_DIR, StorageKind, replica_dir, store_file};
 
 /// Describes this node for bootstrapping or joining a cluster.
@@ -89,6 +89,17 @@ pub(super) fn check_auth(state: &MetaState, has_auth: bool) -> Result<(), OpenEr
          optional` after that start"
             .to_owned(),
     ))
+}
+
+/// Refuses the start of a node that is told to join, but has formed a cluster of its own, as by a first start without that setting.
+pub(super) fn check_join(state: &MetaState, description: &NodeDescription) -> Result<(), BootstrapError> {
+    let own_address = description.node.addresses.peer.as_str();
+    let is_to_join = !description.join.is_empty() && description.join.iter().all(|address| address != own_address);
+    // A restored node may have taken the place, and the settings, of one that had joined.
+    if is_to_join && state.nodes().len() == 1 && state.epoch() == 0 {
+        return Err(BootstrapError::FormedAlone);
+    }
+    Ok(())
 }
 
 /// Refuses the first start of a restored cluster that lacks a store. There is no log yet that would show the loss, so the group

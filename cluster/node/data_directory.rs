@@ -141,7 +141,7 @@ impl DataDirectory {
             return Ok(member);
         }
         if !member.bootstrap.is_empty() && !self.in_memory {
-            check_vacant(description.node.addresses.peer.as_str(), &node.standing).await;
+            check_vacant(description.node.addresses.peer.as_str(), &node.standing, &node.settings).await;
             let data_dir = std::path::absolute(&self.dir).unwrap_or_else(|_| self.dir.clone());
             tracing::info!(data_dir = %data_dir.display(), "the data directory is empty, so this node forms a new cluster");
         }

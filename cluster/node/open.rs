@@ -14,7 +14,7 @@ use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
 
 use super::bootstrap::{
-    bootstrap_cluster, check_auth, check_restored_stores, complete_restored, describe_node, wait_for_state,
+    bootstrap_cluster, check_auth, check_join, check_restored_stores, complete_restored, describe_node, wait_for_state,
 };
 use super::data_directory::{DataDirectory, check_may_switch};
 use super::disk_load::watch_disk_load;
@@ -490,6 +490,7 @@ impl Opening {
             failure = first_failure(&recovered.journal, &meta.replica) => Err(OpenError::Replica(failure)),
         }?;
         check_auth(&state, self.node_state.settings.has_auth())?;
+        check_join(&state, &self.description).map_err(OpenError::from)?;
         self.node_state.versions.note_running(state.cluster_version());
         self.peers.addresses.update(addresses(&state));
         manager.context().routing.replace(routing_table(&state));

@@ -46,6 +46,9 @@ pub struct State {
     /// The id of the cluster whose data this one has begun with.
     #[prost(string, tag = "30")]
     pub original: ::prost::alloc::string::String,
+    /// The hashes of the last tokens that were revoked, oldest first.
+    #[prost(bytes = "bytes", repeated, tag = "31")]
+    pub revoked_tokens: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// An operator's transfer of a group's leadership.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

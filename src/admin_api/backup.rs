@@ -62,11 +62,14 @@ pub struct Position {
     pub offset: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BackupTokens {
     #[cfg_attr(test, schemars(with = "Vec<crate::Object>"))]
     pub tokens: Vec<BackupToken>,
+    /// The hashes of the last tokens that were revoked.
+    #[serde(default)]
+    pub revoked: Vec<[u8; 32]>,
 }
 
 /// A token, as backups store it. It cannot be recreated, as only its owner knows its secret.

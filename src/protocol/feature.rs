@@ -152,6 +152,8 @@ features! {
         SubscriptionEnds,
         /// A copy of a cluster sends no webhooks until it is promoted.
         Promotion,
+        /// The cluster remembers which tokens were revoked.
+        RevokedTokens,
     }
 }
 

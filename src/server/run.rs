@@ -252,6 +252,10 @@ impl NodeSettings for Settings {
     fn set_peer_proof(&self, proof: PeerProof) {
         self.peer_port.set_proof(proof);
     }
+
+    fn since_refused_peer(&self) -> Option<Duration> {
+        self.peer_port.since_refusal()
+    }
 }
 
 /// The three ports, bound but not yet served.

@@ -77,7 +77,7 @@ impl MetaState {
             Command::SetSlots(slots) => self.set_slots(slots)?,
             Command::CreateToken { name, token } => self.create_token(name, token)?,
             Command::UpdateToken { name, token } => self.update_token(&name, token)?,
-            Command::RevokeToken(name) => drop(self.tokens.remove(&name)),
+            Command::RevokeToken(name) => self.revoke_token(&name),
             Command::SetAuth { from, to } => self.set_auth(from, to),
             Command::SetEpoch(epoch) => self.epoch = epoch,
             Command::MarkCopy(original) => self.mark_copy(original),

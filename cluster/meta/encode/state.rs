@@ -35,6 +35,7 @@ impl From<&MetaState> for pb::State {
             markers: (state.markers != pb::Markers::default()).then(|| state.markers.clone()),
             auth: state.auth.into(),
             is_copy: state.is_copy,
+            revoked_tokens: state.revoked_tokens.iter().map(|hash| hash.to_vec().into()).collect(),
             original: state.original.clone(),
             last_point: state.last_point,
             cordoned_nodes: state.cordoned_nodes().iter().map(|node| node.0).collect(),
@@ -63,6 +64,11 @@ impl TryFrom<pb::State> for MetaState {
         let state = Self {
             auth: message.auth(),
             is_copy: message.is_copy,
+            revoked_tokens: message
+                .revoked_tokens
+                .iter()
+                .filter_map(|hash| hash[..].try_into().ok())
+                .collect(),
             original: message.original.clone(),
             last_point: message.last_point,
             leadership: super::leadership::leadership(message.cordoned_nodes, message.pins)?,

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use weir_admin_api::backup::BackupToken;
+use weir_admin_api::backup::{BackupToken, BackupTokens};
 use weir_bucket::Folder;
 use weir_journal::RealDisk;
 
@@ -53,6 +53,9 @@ pub struct Provenance {
     /// The id of that other cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub original: Option<String>,
+    /// The hashes of the last tokens that the cluster had revoked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) revoked_tokens: Vec<String>,
     /// Whether the cluster was a copy that had not been promoted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_of_copy: bool,
@@ -150,6 +153,12 @@ struct Sealed<'a> {
 }
 
 impl Manifest {
+    /// Records the cluster's tokens.
+    pub fn set_tokens(&mut self, tokens: BackupTokens) {
+        self.tokens = tokens.tokens;
+        self.provenance.revoked_tokens = tokens.revoked.iter().map(hex::encode).collect();
+    }
+
     /// Completes a backup in a directory whose group files are verified.
     ///
     /// # Errors

@@ -17,14 +17,16 @@ pub fn tokens_of(state: &MetaState) -> Vec<BackupToken> {
     state.tokens().iter().map(token).collect()
 }
 
-/// Whether a cluster had a token of the `restored` backup, and lacks it in its last backup. `clusters` has the first and the last
-/// backup of each. That another cluster lacks a token is no proof, as it may have been restored from before the token was created.
-pub(super) fn is_revoked(token: &BackupToken, restored: &Manifest, clusters: &[[Manifest; 2]]) -> bool {
-    let has_token = |manifest: &Manifest| manifest.tokens.iter().any(|kept| kept.hash == token.hash);
+/// Whether a token of the `restored` backup was revoked since, by the `last` backup of each cluster.
+///
+/// Releases before cluster version 11 record no revocations, but a later backup of the same cluster lacks the token. That another
+/// cluster lacks it is no proof, as that may have been restored from before the token was created.
+pub(super) fn is_revoked(token: &BackupToken, restored: &Manifest, last: &[Manifest]) -> bool {
     let time = |manifest: &Manifest| (manifest.provenance.completed_at(), manifest.begun_at.clone());
-    clusters.iter().any(|[first, last]| {
-        let is_later_self = last.cluster == restored.cluster && time(last) > time(restored);
-        (is_later_self || has_token(first)) && !has_token(last)
+    let hash = hex::encode(token.hash);
+    last.iter().filter(|other| time(other) > time(restored)).any(|later| {
+        let lacks_it = later.cluster == restored.cluster && later.tokens.iter().all(|kept| kept.hash != token.hash);
+        lacks_it || later.provenance.revoked_tokens.contains(&hash)
     })
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
-use weir_admin_api::backup::{BackupToken, RecordBackup};
+use weir_admin_api::backup::{BackupTokens, RecordBackup};
 use weir_admin_api::cluster::Status;
 use weir_admin_api::groups::Group;
 use weir_admin_api::repair::ReplicaProblem;
@@ -119,7 +119,7 @@ pub(super) async fn backup(
         };
         copy_groups(client, &mut sources, &files).await?;
         manifest.groups = files.written.into_inner().into_values().collect();
-        manifest.tokens = tokens(&mut sources).await?;
+        manifest.set_tokens(tokens(&mut sources).await?);
         Ok(target.finish(&mut manifest)?)
     };
     if let Err(error) = written.await {
@@ -322,22 +322,23 @@ pub(super) fn describe(dir: &Path, manifest: &Manifest, what: &str) -> (Value, S
     if let Some(fields) = value.as_object_mut() {
         // Do not print the tokens' hashes.
         fields.remove("tokens");
+        fields.remove("revoked_tokens");
         fields.insert("location".to_owned(), json!(dir.to_string_lossy()));
     }
     (value, text)
 }
 
-pub(super) async fn tokens(sources: &mut Sources<'_>) -> Result<Vec<BackupToken>, ClientError> {
+pub(super) async fn tokens(sources: &mut Sources<'_>) -> Result<BackupTokens, ClientError> {
     sources
         .try_nodes(|_| true, async |client, _| tokens_of(client).await)
         .await
 }
 
-async fn tokens_of(client: &ApiClient) -> Result<Vec<BackupToken>, ClientError> {
+async fn tokens_of(client: &ApiClient) -> Result<BackupTokens, ClientError> {
     match api::get(client, routes::BackUpTokens).await {
-        Ok((_, response)) => Ok(response.tokens),
+        Ok((_, response)) => Ok(response),
         // A server without authentication lacks the route.
-        Err(error) if error.exit() == Exit::NotFound => Ok(Vec::new()),
+        Err(error) if error.exit() == Exit::NotFound => Ok(BackupTokens::default()),
         Err(error) => Err(error),
     }
 }

@@ -76,7 +76,7 @@ impl Contact {
         let tokens = copied.await;
         let draft = destination.draft.into_inner();
         match tokens {
-            Ok(tokens) => manifest.tokens = tokens,
+            Ok(tokens) => manifest.set_tokens(tokens),
             Err(error) => {
                 draft.abandon();
                 return Err(error);

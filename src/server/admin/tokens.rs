@@ -43,6 +43,7 @@ async fn backup(call: Call<routes::BackUpTokens>, _: ()) -> Result<BackupTokens,
     let state = current_state(&call.admin).await?;
     Ok(BackupTokens {
         tokens: weir_cluster::tokens_of(&state),
+        revoked: state.revoked_tokens().to_vec(),
     })
 }
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use weir_cluster::{Connection, PeerListener};
 use weir_http::callers::is_local_connection;
 use weir_tls::{MembersTls, begins_tls};
@@ -25,15 +26,25 @@ const QUEUE_CAPACITY: usize = 16;
 /// The pause after a failed `accept`, which mostly means that file descriptors have run out.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+/// The first byte of HTTP/2's preface, with which a node without a proof begins.
+const PREFACE_BYTE: u8 = b'P';
+
+/// When a connection was last refused that began like a node's.
+pub(super) type LastRefusal = Arc<Mutex<Option<Instant>>>;
+
 /// The connections that `trust` admits.
-pub(super) fn listen(listener: TcpListener, trust: watch::Receiver<Trust>) -> PeerListener {
+pub(super) fn listen(listener: TcpListener, trust: watch::Receiver<Trust>, refused: LastRefusal) -> PeerListener {
     let (accepted, queue) = mpsc::channel(QUEUE_CAPACITY);
-    tokio::spawn(accept(listener, trust, accepted));
+    tokio::spawn(accept(listener, trust, refused, accepted));
     let incoming = stream::unfold(queue, |mut queue| async move { Some((Ok(queue.recv().await?), queue)) });
     PeerListener::Other(Box::pin(incoming))
 }
 
-async fn admit(trust: watch::Receiver<Trust>, stream: TcpStream) -> io::Result<Box<dyn Connection>> {
+async fn admit(
+    trust: watch::Receiver<Trust>,
+    stream: TcpStream,
+    refused: &LastRefusal,
+) -> io::Result<Box<dyn Connection>> {
     stream.set_nodelay(true)?;
     let is_local = is_local_connection(stream.peer_addr()?.ip(), stream.local_addr()?.ip());
     let current = trust.borrow().clone();
@@ -41,14 +52,25 @@ async fn admit(trust: watch::Receiver<Trust>, stream: TcpStream) -> io::Result<B
         let ended = ended(trust, move |trust| trust.admits_unproven(is_local));
         return Ok(Trusted::boxed(stream, ended, None));
     }
-    let (proof, stream) = MembersTls::accept_any(&current.proofs, stream).await?;
+    let mut first = [0];
+    let is_of_node = begins_tls(&stream).await? || (stream.peek(&mut first).await? == 1 && first == [PREFACE_BYTE]);
+    let proven = MembersTls::accept_any(&current.proofs, stream).await;
+    if proven.is_err() && is_of_node {
+        *refused.lock() = Some(Instant::now());
+    }
+    let (proof, stream) = proven?;
     let stream = stream.into();
     let withdrawn = withdrawn(trust, proof, &stream);
     Ok(Trusted::boxed(stream, withdrawn, None))
 }
 
 /// Accepts connections until the node closes. Handshakes run concurrently.
-async fn accept(listener: TcpListener, trust: watch::Receiver<Trust>, accepted: mpsc::Sender<Box<dyn Connection>>) {
+async fn accept(
+    listener: TcpListener,
+    trust: watch::Receiver<Trust>,
+    refused: LastRefusal,
+    accepted: mpsc::Sender<Box<dyn Connection>>,
+) {
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
     let refusals = Arc::new(FailureLog::default());
     loop {
@@ -69,9 +91,10 @@ async fn accept(listener: TcpListener, trust: watch::Receiver<Trust>, accepted: 
         let trust = trust.clone();
         let refusals = Arc::clone(&refusals);
         let accepted = accepted.clone();
+        let refused = Arc::clone(&refused);
         tokio::spawn(async move {
             let _permit = permit;
-            let admitted = timeout(HANDSHAKE_TIMEOUT, admit(trust, stream)).await;
+            let admitted = timeout(HANDSHAKE_TIMEOUT, admit(trust, stream, &refused)).await;
             match admitted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(connection) => {
                     // This only fails while the node is closing.

@@ -39,6 +39,7 @@ pub(crate) struct PeerPort {
     policies: Option<Policies>,
     /// The token with which the node has started.
     first_token: Option<SecretHash>,
+    refused: accept::LastRefusal,
 }
 
 impl PeerPort {
@@ -72,6 +73,7 @@ impl PeerPort {
             trust,
             policies,
             first_token,
+            refused: Arc::default(),
         })
     }
 
@@ -82,7 +84,15 @@ impl PeerPort {
         } else {
             Network::Other(Arc::new(dial::Dialer::new(self.trust.subscribe())))
         };
-        (network, accept::listen(listener, self.trust.subscribe()))
+        (
+            network,
+            accept::listen(listener, self.trust.subscribe(), Arc::clone(&self.refused)),
+        )
+    }
+
+    /// The time since a node was last refused.
+    pub(crate) fn since_refusal(&self) -> Option<Duration> {
+        self.refused.lock().map(|at| at.elapsed())
     }
 
     /// Takes note of what the cluster asks of its members.

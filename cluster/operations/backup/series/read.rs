@@ -55,9 +55,9 @@ impl Restorable {
 }
 
 impl Inventory {
-    /// The first and the last readable manifest of each cluster in the series that a backup or a point belongs to. There are none if
+    /// The last readable manifest of each cluster in the series that a backup or a point belongs to. There are none if
     /// that cannot be listed, as reading a backup needs no permission to list.
-    pub(in super::super) fn manifests_around(backup: &Folder) -> Vec<[Manifest; 2]> {
+    pub(in super::super) fn last_manifests_around(backup: &Folder) -> Vec<Manifest> {
         // A link such as `latest` does not show where the series is.
         let real_path = (!backup.is_bucket())
             .then(|| std::fs::canonicalize(backup.path()).ok())
@@ -76,8 +76,10 @@ impl Inventory {
             by_cluster.entry(member.cluster()).or_default().extend(oldest_first);
         }
         let read = |choice: &Choice<'_>| Manifest::read(&series.location(choice).ok()?).ok();
-        let ends = |own: &Vec<Choice<'_>>| Some([own.iter().find_map(read)?, own.iter().rev().find_map(read)?]);
-        by_cluster.values().filter_map(ends).collect()
+        by_cluster
+            .values()
+            .filter_map(|own| own.iter().rev().find_map(read))
+            .collect()
     }
 
     /// All backups, in the order in which they began.

@@ -9,7 +9,7 @@ use weir_test_kit::paths::scratch;
 use weir_test_kit::ports::{ANY, own_address};
 use weir_test_kit::printed::Printed;
 use weir_test_kit::requests::{get, get_json, succeed};
-use weir_test_kit::server::{Server, Storage, wait_until_ready};
+use weir_test_kit::server::{ANY_PORTS, Server, Storage, wait_until_ready};
 use weir_test_kit::wait::eventually;
 
 use crate::logins::{self, OPERATOR, token_file, with_token};
@@ -105,6 +105,25 @@ fn restore_leaves_out_a_token_that_a_later_backup_lacks() {
     let restored = serve(&data_dir, &flags);
     let list = format!("{}/v1/streams", restored.url);
     assert_eq!(tokens.map(|token| logins::get(&list, &token).as_u16()), [200, 401]);
+
+    // A revocation in the restored cluster counts too.
+    let admin = restored.admin_url.as_str();
+    with_token(OPERATOR, &["token", "revoke", "kept", "--admin-url", admin]).ok();
+    with_token(
+        OPERATOR,
+        &[
+            "cluster",
+            "--admin-url",
+            admin,
+            "backup",
+            series.to_str().unwrap(),
+            "--keep",
+            "7",
+        ],
+    )
+    .ok();
+    let done = restore(&first_point, &home.path().join("again"));
+    assert!(done.err.contains("as revoked: kept, leaked"), "{}", done.err);
 }
 
 #[test]
@@ -183,7 +202,31 @@ fn first_node_without_its_disk_forms_no_second_cluster() {
     first.cluster(&["status", "--wait", "--nodes", "3"]).ok();
     first.kill();
 
-    let emptied = Running::start(node("emptied", &peer, &admin));
-    emptied.until_it_says("--join");
-    assert_eq!(get(&format!("http://{admin}"), "/readyz").unwrap().0, 503);
+    // With a token, it refuses the calls of these members.
+    let file = token_file(home.path());
+    for flags in [&[][..], &["--auth-token-file", file.to_str().unwrap()]] {
+        let mut command = node("emptied", &peer, &admin);
+        command.args(flags);
+        let emptied = Running::start(command);
+        emptied.until_it_says("has an empty data directory");
+        assert_eq!(get(&format!("http://{admin}"), "/readyz").unwrap().0, 503);
+    }
+}
+
+#[test]
+fn node_that_has_formed_its_own_cluster_does_not_pretend_to_join() {
+    let home = scratch();
+    serve(home.path(), &[]).stop();
+    let flags = [
+        "serve",
+        "--data-dir",
+        home.path().to_str().unwrap(),
+        "--join",
+        &own_address(),
+    ];
+    assert!(
+        run(&[&flags[..], &ANY_PORTS].concat())
+            .refused(15)
+            .contains("a cluster of its own")
+    );
 }

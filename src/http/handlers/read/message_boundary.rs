@@ -52,10 +52,9 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Hel
                 },
             }
         }
-        // The offset may be one past the tail, or past the end of its history.
-        Err(error @ (ReadError::OffsetBeyondTail | ReadError::OtherHistory)) => {
-            let is_after_beginning = offset.position() > 1 || offset.tag() == Some(0);
-            let (Some(before), true) = (offset.checked_sub(1), is_after_beginning) else {
+        // The offset may be one past the tail.
+        Err(error @ ReadError::OffsetBeyondTail) => {
+            let Some(before) = offset.checked_sub(1) else {
                 return Err(error);
             };
             match read_from(before).await {
