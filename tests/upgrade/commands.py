@@ -111,7 +111,8 @@ def _setting(weir: Path, key: str, arguments: Sequence[str], variables: dict[str
         env=environment() | variables,
         check=False,
     )
-    return str(json.loads(done.stdout)[key]["source"]) if done.returncode == 0 else f"refused: {done.stderr}"
+    # It also prints a key that needs another one, before it fails for the lack of that.
+    return str(json.loads(done.stdout)[key]["source"]) if done.stdout else f"refused: {done.stderr}"
 
 
 # These are null only while the machine is quick enough.
