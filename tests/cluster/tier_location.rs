@@ -383,8 +383,8 @@ fn nodes_with_stale_bucket_copy_record_no_loss() {
     // Without the node that has all objects, they still upload nothing.
     let copied = objects(&copy, "tier");
     cluster.stop_all();
-    (1..NODES).for_each(|node| assert_eq!(cluster.start_with(node, &LOG_ROUNDS), None));
     declare(Injected::Damage);
+    (1..NODES).for_each(|node| assert_eq!(cluster.start_with(node, &LOG_ROUNDS), None));
     wait_for_warning(&cluster, 1, "counts as lost once node");
     create(&stream(&cluster, 1, "later"), &content("later", 100_000));
     // The marker shows that the copy is stale only if it has been renewed since. Otherwise the absent node must decide.
