@@ -137,8 +137,10 @@ fn next_auth(auth: Auth, nodes: &[Option<bool>]) -> Option<Auth> {
     let have_it = nodes.iter().filter(|has_auth| **has_auth == Some(true)).count();
     let is_on = have_it * 2 > nodes.len() && !nodes.contains(&Some(false));
     match auth {
-        Auth::Optional | Auth::Lapsed if is_on => Some(Auth::Required),
-        Auth::Ending if nodes.contains(&Some(false)) => Some(Auth::Optional),
+        Auth::Optional if is_on => Some(Auth::Required),
+        Auth::Ending if nodes.contains(&Some(false)) => Some(Auth::Lapsed),
+        // A silent node may be the one that is restarting without authentication.
+        Auth::Lapsed if have_it == nodes.len() => Some(Auth::Required),
         _ => None,
     }
 }
@@ -239,7 +241,8 @@ mod tests {
             (Auth::Lapsed, &[off, on], None),
             (Auth::Lapsed, &[on], Some(Auth::Required)),
             (Auth::Ending, &[on, on], None),
-            (Auth::Ending, &[on, off], Some(Auth::Optional)),
+            (Auth::Ending, &[on, off], Some(Auth::Lapsed)),
+            (Auth::Lapsed, &[on, on, None], None),
         ] {
             assert_eq!(next_auth(auth, nodes), next, "{auth:?} {nodes:?}");
         }

@@ -94,7 +94,8 @@ pub(super) fn check_auth(state: &MetaState, has_auth: bool) -> Result<(), OpenEr
 /// Refuses the start of a node that is told to join, but has formed a cluster of its own, as by a first start without that setting.
 pub(super) fn check_join(state: &MetaState, description: &NodeDescription) -> Result<(), BootstrapError> {
     let own_address = description.node.addresses.peer.as_str();
-    let is_to_join = !description.join.is_empty() && description.join.iter().all(|address| address != own_address);
+    let names_others = !description.join.is_empty() && description.join.iter().all(|address| address != own_address);
+    let is_to_join = names_others || description.listed.first().is_some_and(|first| first != own_address);
     // A restored node may have taken the place, and the settings, of one that had joined.
     if is_to_join && state.nodes().len() == 1 && state.epoch() == 0 {
         return Err(BootstrapError::FormedAlone);

@@ -685,7 +685,7 @@ pub enum Auth {
     Required = 1,
     /// An operator has ended the requirement, and all nodes still have authentication.
     Ending = 2,
-    /// Like OPTIONAL. Up to cluster version 10, a sole node recorded this when it ran without the authentication that it had had.
+    /// A node has run without the authentication that the cluster had. It is required again only once every node has it.
     Lapsed = 3,
 }
 impl Auth {

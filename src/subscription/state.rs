@@ -115,6 +115,9 @@ pub struct Owner {
     /// When that JWT expires, in seconds since 1970. The subscription is suspended from then on.
     #[prost(uint64, optional, tag = "3")]
     pub expires_at: Option<u64>,
+    /// Tells that simple token from a later one of the same name.
+    #[prost(bytes = "vec", optional, tag = "4")]
+    pub token_id: Option<Vec<u8>>,
 }
 
 impl Owner {
@@ -128,6 +131,7 @@ impl Owner {
     pub(crate) fn stored_by(mut self, rules: Rules) -> Option<Self> {
         if !rules.records_expiry() {
             self.expires_at = None;
+            self.token_id = None;
         }
         rules.records_owners().then_some(self)
     }

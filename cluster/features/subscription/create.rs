@@ -31,6 +31,7 @@ impl Service {
         mut config: Config,
         base_url: &str,
     ) -> Result<Held<Created>, SubscriptionFailure> {
+        let owner = owner.map(|owner| self.identified(owner));
         let mut spellings = std::mem::take(&mut config.spellings);
         let lints = config.lints.take().unwrap_or_default();
         // Any link may be the reason why it is suspended.

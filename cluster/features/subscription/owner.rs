@@ -1,11 +1,30 @@
 //! Suspends subscriptions whose creator has lost the necessary permissions.
 
+use ring::hmac;
 use weir_auth::{Grants, Right};
-use weir_subscription::{Code, Reach, Refusal, Subscription, SubscriptionFailure};
+use weir_meta::TokenInfo;
+use weir_subscription::{Code, Owner, Reach, Refusal, Subscription, SubscriptionFailure};
 
 use super::Service;
 
+/// Identifies a simple token's secret. It must not reveal the token's hash, which signs links.
+fn token_id(token: &TokenInfo) -> Vec<u8> {
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &token.hash), b"owner");
+    tag.as_ref().iter().copied().take(8).collect()
+}
+
 impl Service {
+    /// Binds an owner to the token that has its name now.
+    pub(super) fn identified(&self, mut owner: Owner) -> Owner {
+        let state = self.states.borrow();
+        owner.token_id = owner
+            .token
+            .as_ref()
+            .and_then(|name| state.tokens().get(name))
+            .map(token_id);
+        owner
+    }
+
     /// Refuses the workers of a suspended subscription.
     pub(super) fn require_active(&self, subscription: &Subscription) -> Result<(), SubscriptionFailure> {
         match self.suspended(subscription) {
@@ -26,7 +45,8 @@ impl Service {
         }
         let name = owner.token.as_ref()?;
         let state = self.states.borrow();
-        let Some(token) = state.tokens().get(name) else {
+        let is_same = |token: &&TokenInfo| owner.token_id.as_ref().is_none_or(|id| *id == token_id(token));
+        let Some(token) = state.tokens().get(name).filter(is_same) else {
             return Some(format!("the token '{name}' that created it was revoked"));
         };
         if token.expires_at.is_some_and(|end| now >= end) {

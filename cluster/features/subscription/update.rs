@@ -6,9 +6,10 @@ use weir_subscription::{Action, Subscription, SubscriptionFailure, Update};
 use super::Service;
 
 impl Service {
-    pub(super) async fn update(&self, id: &str, update: Update) -> Result<Held<Subscription>, SubscriptionFailure> {
+    pub(super) async fn update(&self, id: &str, mut update: Update) -> Result<Held<Subscription>, SubscriptionFailure> {
         self.check(id)?;
         self.check_url(update.webhook_url.as_deref()).await?;
+        update.login = update.login.map(|login| self.identified(login));
         self.command(id, Action::Update(update)).await?;
         self.get(id).await
     }

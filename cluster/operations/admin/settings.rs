@@ -88,7 +88,7 @@ impl Settings {
             // The record may be about to be made.
             Vec::from([Auth::Optional, Auth::Lapsed, Auth::Required].map(|from| (from, Auth::Ending)))
         } else {
-            vec![(Auth::Ending, Auth::Optional)]
+            vec![(Auth::Ending, Auth::Optional), (Auth::Lapsed, Auth::Optional)]
         };
         for (from, to) in changes {
             self.commands.run(Command::SetAuth { from, to }).await?;

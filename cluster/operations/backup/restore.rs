@@ -286,10 +286,10 @@ fn fill_data_dir(
         })?;
     }
 
-    let last = Inventory::last_manifests_around(backup);
+    let clusters = Inventory::manifests_around(backup);
     let mut revoked_tokens = Vec::new();
     for token in manifest.tokens.iter().cloned() {
-        if tokens::is_revoked(&token, manifest, &last) {
+        if tokens::is_revoked(&token, manifest, &clusters) {
             revoked_tokens.push(token.name);
         } else {
             commands.push(tokens::create_command(token).encode());

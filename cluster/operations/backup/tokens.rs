@@ -17,16 +17,18 @@ pub fn tokens_of(state: &MetaState) -> Vec<BackupToken> {
     state.tokens().iter().map(token).collect()
 }
 
-/// Whether a token of the `restored` backup was revoked since, by the `last` backup of each cluster.
+/// Whether a token of the `restored` backup was revoked since, by the first and the last backup of each cluster.
 ///
-/// Releases before cluster version 11 record no revocations, but a later backup of the same cluster lacks the token. That another
-/// cluster lacks it is no proof, as that may have been restored from before the token was created.
-pub(super) fn is_revoked(token: &BackupToken, restored: &Manifest, last: &[Manifest]) -> bool {
+/// Releases before cluster version 11 record no revocations, but a cluster that had the token lacks it later. That a cluster
+/// never had it is no proof, as it may have been restored from before the token was created.
+pub(super) fn is_revoked(token: &BackupToken, restored: &Manifest, clusters: &[(Manifest, Manifest)]) -> bool {
     let time = |manifest: &Manifest| (manifest.provenance.completed_at(), manifest.begun_at.clone());
+    let has_it = |manifest: &Manifest| manifest.tokens.iter().any(|kept| kept.hash == token.hash);
     let hash = hex::encode(token.hash);
-    last.iter().filter(|other| time(other) > time(restored)).any(|later| {
-        let lacks_it = later.cluster == restored.cluster && later.tokens.iter().all(|kept| kept.hash != token.hash);
-        lacks_it || later.provenance.revoked_tokens.contains(&hash)
+    let mut later = clusters.iter().filter(|(_, last)| time(last) > time(restored));
+    later.any(|(first, last)| {
+        let had_it = last.cluster == restored.cluster || has_it(first);
+        (had_it && !has_it(last)) || last.provenance.revoked_tokens.contains(&hash)
     })
 }
 

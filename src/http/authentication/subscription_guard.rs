@@ -83,9 +83,9 @@ fn owner(login: &Login) -> Option<Owner> {
             ..Owner::default()
         }),
         Principal::Subject(subject, _) => Some(Owner {
-            token: None,
             subject: Some(subject.clone()),
             expires_at: login.expires_at,
+            ..Owner::default()
         }),
         Principal::Anonymous | Principal::Operator(_) => None,
     }

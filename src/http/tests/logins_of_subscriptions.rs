@@ -116,9 +116,8 @@ impl SubscriptionApi for Fake {
             return Err(Refusal::new(Code::TokenInvalid, "it is forged").into());
         }
         Ok(Some(Owner {
-            expires_at: None,
             token: Some(id.to_owned()),
-            subject: None,
+            ..Owner::default()
         }))
     }
 

@@ -48,12 +48,13 @@ async fn admit(
     stream.set_nodelay(true)?;
     let is_local = is_local_connection(stream.peer_addr()?.ip(), stream.local_addr()?.ip());
     let current = trust.borrow().clone();
-    if current.admits_unproven(is_local) && (current.proofs.is_empty() || !begins_tls(&stream).await?) {
+    let is_tls = begins_tls(&stream).await?;
+    if current.admits_unproven(is_local) && !is_tls {
         let ended = ended(trust, move |trust| trust.admits_unproven(is_local));
         return Ok(Trusted::boxed(stream, ended, None));
     }
     let mut first = [0];
-    let is_of_node = begins_tls(&stream).await? || (stream.peek(&mut first).await? == 1 && first == [PREFACE_BYTE]);
+    let is_of_node = is_tls || (stream.peek(&mut first).await? == 1 && first == [PREFACE_BYTE]);
     let proven = MembersTls::accept_any(&current.proofs, stream).await;
     if proven.is_err() && is_of_node {
         *refused.lock() = Some(Instant::now());

@@ -55,9 +55,9 @@ impl Restorable {
 }
 
 impl Inventory {
-    /// The last readable manifest of each cluster in the series that a backup or a point belongs to. There are none if
-    /// that cannot be listed, as reading a backup needs no permission to list.
-    pub(in super::super) fn last_manifests_around(backup: &Folder) -> Vec<Manifest> {
+    /// The first and the last readable manifest of each cluster in the series that a backup or a point belongs to. There
+    /// are none if that cannot be listed, as reading a backup needs no permission to list.
+    pub(in super::super) fn manifests_around(backup: &Folder) -> Vec<(Manifest, Manifest)> {
         // A link such as `latest` does not show where the series is.
         let real_path = (!backup.is_bucket())
             .then(|| std::fs::canonicalize(backup.path()).ok())
@@ -78,7 +78,7 @@ impl Inventory {
         let read = |choice: &Choice<'_>| Manifest::read(&series.location(choice).ok()?).ok();
         by_cluster
             .values()
-            .filter_map(|own| own.iter().rev().find_map(read))
+            .filter_map(|own| own.iter().find_map(read).zip(own.iter().rev().find_map(read)))
             .collect()
     }
 

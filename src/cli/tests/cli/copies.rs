@@ -217,16 +217,17 @@ fn first_node_without_its_disk_forms_no_second_cluster() {
 fn node_that_has_formed_its_own_cluster_does_not_pretend_to_join() {
     let home = scratch();
     serve(home.path(), &[]).stop();
-    let flags = [
-        "serve",
-        "--data-dir",
-        home.path().to_str().unwrap(),
-        "--join",
-        &own_address(),
-    ];
-    assert!(
-        run(&[&flags[..], &ANY_PORTS].concat())
-            .refused(15)
-            .contains("a cluster of its own")
-    );
+    let (other, own) = (own_address(), own_address());
+    let nodes = format!("{other},{own}");
+    for joins in [["--join", &other], ["--nodes", &nodes]] {
+        let flags = [
+            "serve",
+            "--data-dir",
+            home.path().to_str().unwrap(),
+            "--peer-advertise",
+            &own,
+        ];
+        let said = run(&[&flags[..], &joins, &ANY_PORTS].concat()).refused(15);
+        assert!(said.contains("a cluster of its own"), "{said}");
+    }
 }

@@ -11,7 +11,7 @@ use weir_test_kit::requests::{get_json, succeed};
 use weir_test_kit::server::{Server, Storage};
 use weir_test_kit::wait::{eventually, with_enough_time};
 
-use crate::logins::{OPERATOR, create, sign, token_file};
+use crate::logins::{OPERATOR, create, sign, token_file, with_token};
 
 #[test]
 fn token_of_the_environment_goes_only_to_its_server() {
@@ -120,4 +120,26 @@ fn subscription_ends_with_its_jwt_unless_a_later_one_renews_it() {
         &config,
     );
     assert_eq!(response.status(), 403);
+}
+
+#[test]
+fn new_token_of_the_same_name_resumes_no_subscription() {
+    let home = scratch();
+    let file = token_file(home.path());
+    let server = Server::start_with(Storage::Memory, &["--auth-token-file", file.to_str().unwrap()]);
+    let url = server.stream_url("__ds/subscriptions/s");
+    let config = json!({"type": "pull-wake", "pattern": "in/*", "wake_stream": "wakes"}).to_string();
+    let leaked = format!("Bearer {}", create(&server.admin_url, "web", "all:/"));
+    succeed("PUT", &url, &[("authorization", &leaked)], &config);
+    with_token(OPERATOR, &["token", "revoke", "web", "--admin-url", &server.admin_url]).ok();
+    let renewed = format!("Bearer {}", create(&server.admin_url, "web", "all:/"));
+    let renewed = [("authorization", renewed.as_str())];
+    assert!(
+        get_json(&url, &renewed)["suspended"]
+            .as_str()
+            .unwrap()
+            .contains("revoked")
+    );
+    succeed("PUT", &url, &renewed, &config);
+    assert_eq!(get_json(&url, &renewed)["suspended"], Value::Null);
 }
