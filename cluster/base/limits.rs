@@ -102,6 +102,9 @@ pub(crate) const UNWATCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Streams that are read or watched for one subscription at a time.
 pub(crate) const SUBSCRIPTION_STEPS_IN_FLIGHT: usize = 64;
 
+/// The pause after a take that has found no stream, although one seemed to be ready.
+pub(crate) const EMPTY_TAKE_PAUSE: Duration = Duration::from_millis(2);
+
 /// Streams of one subscription that are watched in one round.
 pub(crate) const WATCHES_PER_ROUND: usize = 10_000;
 

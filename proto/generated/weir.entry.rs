@@ -803,6 +803,9 @@ pub struct WaitRequest {
     pub was_closed: bool,
     #[prost(uint64, tag = "4")]
     pub timeout_ms: u64,
+    /// Waits for this worker subscription's streams instead. `name` is its signal. From cluster version 11 on.
+    #[prost(string, optional, tag = "5")]
+    pub subscription: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WaitReply {

@@ -148,8 +148,8 @@ features! {
         TrimmedTombstones,
         /// A stream's own limits and lifetime do not override a policy.
         BindingPolicies,
-        /// A subscription ends with its owner's JWT, and counts the streams that were gone before it had acknowledged them.
-        SubscriptionEnds,
+        /// Worker subscriptions. Any subscription can begin at the start, ends with its owner's credentials, and counts missed streams.
+        WorkerSubscriptions,
         /// A copy of a cluster sends no webhooks until it is promoted.
         Promotion,
         /// The cluster remembers which tokens were revoked.

@@ -1,14 +1,19 @@
 //! The trait between the front end and the cluster's subscriptions.
 
+use std::pin::Pin;
+
 use async_trait::async_trait;
 use weir_budget::{Client, Held};
 use weir_protocol::{StreamName, Timestamp};
 
 use crate::json::PublicKey;
 use crate::{
-    Acknowledgement, Answer, Claimed, Config, Created, ListOptions, Owner, Page, Pending, StreamPositions,
-    Subscription, SubscriptionFailure, Update,
+    Acknowledgement, Answer, Claimed, Config, Created, FailingStream, ListOptions, Owner, Page, Pending, Report,
+    StreamPositions, Subscription, SubscriptionFailure, Take, Update,
 };
+
+/// Completes when a request must not wait any longer. A take that is dropped instead may have leased streams to nobody.
+pub type Patience<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 /// All operations on subscriptions. The memory and the places in queues that an operation takes count for its `client`.
 #[async_trait]
@@ -88,6 +93,25 @@ pub trait SubscriptionApi: Send + Sync {
         token: &str,
         report: Acknowledgement,
     ) -> Result<(), SubscriptionFailure>;
+
+    /// Leases streams of a worker subscription, and returns the subscription with their links. If none is ready, it waits for one
+    /// until `patience` completes. Without that, it sees all appends that were acknowledged before.
+    async fn take(
+        &self,
+        client: &Client,
+        id: &str,
+        take: Take,
+        patience: Option<Patience<'_>>,
+    ) -> Result<Subscription, SubscriptionFailure>;
+
+    /// Records a worker's progress. Returns the streams that it no longer has.
+    async fn report(&self, client: &Client, id: &str, report: Report) -> Result<Vec<String>, SubscriptionFailure>;
+
+    /// Ends the delay of a failing stream, or of up to [`crate::MAX_WAKE_STREAMS`] of them.
+    async fn retry(&self, client: &Client, id: &str, failing: FailingStream) -> Result<(), SubscriptionFailure>;
+
+    /// Passes over the message at which a stream fails.
+    async fn skip(&self, client: &Client, id: &str, failing: FailingStream) -> Result<(), SubscriptionFailure>;
 
     /// Up to `limit` subscriptions after the id `after` that begin with `prefix`, in the order of their ids.
     async fn list(

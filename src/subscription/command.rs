@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::error::{Code, Refusal};
 use crate::error::{STILL_DELETING, SubscriptionFailure};
 use crate::headers::Headers;
+use crate::queue::{Names, Report, Skip, Take};
 use crate::secrets::{Secrets, Seed};
 use crate::state::{Owner, Subscription};
 use crate::watch::{Notification, Pattern, StreamPosition, Watcher};
@@ -26,7 +27,7 @@ pub struct Command {
     /// The action.
     #[prost(
         oneof = "Action",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
     )]
     pub action: Option<Action>,
 }
@@ -47,6 +48,9 @@ impl Command {
             /// Until a recovery has restored the subscriptions, nobody can delete anything.
             #[prost(message, optional, tag = "23")]
             restore: Option<Nothing>,
+            /// Otherwise a worker would lose its leases, and its work would be done again.
+            #[prost(message, optional, tag = "29")]
+            report: Option<Nothing>,
         }
         <Essential as prost::Message>::decode(encoded).is_ok_and(|command| command != Essential::default())
     }
@@ -127,9 +131,32 @@ pub enum Action {
     /// Change how wakes are delivered.
     #[prost(message, tag = "27")]
     Update(Update),
+    /// A worker leases streams that are ready. This and all later actions are for worker subscriptions.
+    #[prost(message, tag = "28")]
+    Take(Take),
+    /// A worker says how far it has handled its streams.
+    #[prost(message, tag = "29")]
+    Report(Report),
+    /// An operator ends the delays of failing streams.
+    #[prost(message, tag = "30")]
+    Retry(Names),
+    /// An operator passes over the message at which a stream fails.
+    #[prost(message, tag = "31")]
+    Skip(Skip),
 }
 
 impl Action {
+    /// Whether the action needs [`crate::Rules::has_workers`].
+    #[must_use]
+    pub fn needs_workers(&self) -> bool {
+        match self {
+            Self::Create(create) => create.config.is_worker || create.config.from_start,
+            Self::Watch(watcher) => watcher.stays,
+            Self::Take(_) | Self::Report(_) | Self::Retry(_) | Self::Skip(_) => true,
+            _ => false,
+        }
+    }
+
     /// The streams that the action names.
     #[must_use]
     pub fn streams(&self) -> Vec<&String> {
@@ -147,6 +174,9 @@ impl Action {
                 let acked = report.acks.iter().map(|ack| &ack.stream);
                 acked.chain(&report.seen.streams).collect()
             }
+            Self::Report(report) => report.streams.iter().map(|progress| &progress.stream).collect(),
+            Self::Retry(names) => names.streams.iter().collect(),
+            Self::Skip(skip) => vec![&skip.stream],
             _ => Vec::new(),
         }
     }
@@ -379,7 +409,7 @@ pub struct Deliver {
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Reply {
     /// The response.
-    #[prost(oneof = "Response", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "Response", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub response: Option<Response>,
 }
 
@@ -401,6 +431,12 @@ pub enum Response {
     /// The stream has changed since the watcher's position, so no watch was set.
     #[prost(message, tag = "5")]
     Moved(StreamPosition),
+    /// The streams of a report that its worker no longer has.
+    #[prost(message, tag = "6")]
+    Lost(Names),
+    /// Whether a worker subscription keeps the watch that has notified it.
+    #[prost(bool, tag = "7")]
+    KeepsWatch(bool),
 }
 
 /// The wire format of a [`Refusal`].

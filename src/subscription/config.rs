@@ -39,6 +39,12 @@ pub struct Config {
     /// Findings about the request that this was parsed from. A stored configuration has none.
     #[prost(message, optional, boxed, tag = "10")]
     pub lints: Option<Box<Lints>>,
+    /// Whether streams are leased one by one: see [`crate::Queue`]. This and the next field need cluster version 11.
+    #[prost(bool, tag = "11")]
+    pub is_worker: bool,
+    /// Whether the messages that a stream has when it is linked are pending.
+    #[prost(bool, tag = "12")]
+    pub from_start: bool,
 }
 
 /// A resource that a subscription accesses. Its owner needs permission for it; otherwise the subscription could reveal
@@ -60,6 +66,16 @@ impl Config {
     #[must_use]
     pub fn is_webhook(&self) -> bool {
         self.webhook_url.is_some()
+    }
+
+    /// The name of its type.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match (self.is_worker, self.is_webhook()) {
+            (true, _) => "worker",
+            (false, true) => "webhook",
+            (false, false) => "pull-wake",
+        }
     }
 
     /// The resources that a subscription with this configuration accesses.

@@ -88,6 +88,8 @@ codes! {
     UnsupportedCondition = 23 400 "UNSUPPORTED_CONDITION";
     /// The request required a new subscription, but it exists.
     PreconditionFailed = 24 412 "PRECONDITION_FAILED";
+    /// The stream has nothing to retry or to skip.
+    NotFailing = 25 409 "NOT_FAILING";
 }
 
 /// The error of a subscription request.
@@ -119,10 +121,34 @@ impl Refusal {
         Self::new(Code::Exists, format!("a different subscription has the id '{id}'"))
     }
 
+    /// The refusal of what only the protocol's types of subscription have.
+    #[must_use]
+    pub fn of_worker_subscription() -> Self {
+        Self::invalid("a worker subscription has only a pattern and no wakes: its workers use take and report")
+    }
+
+    /// The refusal of what only worker subscriptions have.
+    #[must_use]
+    pub fn of_other_type() -> Self {
+        Self::invalid("this needs a subscription of the type 'worker'")
+    }
+
+    /// The refusal to retry or skip in a stream that has no error.
+    #[must_use]
+    pub fn not_failing(stream: &str) -> Self {
+        Self::new(
+            Code::NotFailing,
+            format!("'{stream}' is not failing in this subscription"),
+        )
+    }
+
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self::new(Code::InvalidRequest, message)
     }
 }
+
+/// Why a worker subscription is refused before the cluster's switch to version 11.
+pub const NEEDS_UPGRADE: &str = "worker subscriptions and the field start need cluster version 11";
 
 /// Why a create is refused while its predecessor's links are being removed. Replicas store this text.
 pub const STILL_DELETING: &str = "an earlier subscription with this id is still being deleted";

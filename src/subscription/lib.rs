@@ -10,6 +10,7 @@
 //! | `headers` | a subscription's own headers for its webhooks |
 //! | `glob` | patterns of stream names |
 //! | `state` | the stored state: links, wake, lease |
+//! | `queue` | the state and the commands of worker subscriptions, which lease streams one by one |
 //! | `command` | commands and replies in the Raft log |
 //! | `apply/` | the state machine: one file per group of commands |
 //! | `rules` | the versions of its rules |
@@ -44,6 +45,7 @@ mod glob;
 mod headers;
 pub mod json;
 mod limits;
+mod queue;
 mod render;
 mod request;
 mod root;
@@ -65,14 +67,15 @@ pub use command::{
 pub use config::{Config, Reach};
 pub use duty::{Due, Duties};
 pub use error::{Code, Refusal};
-pub use error::{STILL_DELETING, SubscriptionFailure};
+pub use error::{NEEDS_UPGRADE, STILL_DELETING, SubscriptionFailure};
 pub use glob::Glob;
 pub use headers::Headers;
 pub use limits::{
     MAX_ID_BYTES, MAX_LINKS, MAX_RESPONSE_BYTES, MAX_STREAMS, MAX_SUBSCRIPTIONS, MAX_TOLD, MAX_WAKE_STREAMS,
 };
-pub use render::{answered, claimed, described, event, refused, webhook_body};
-pub use request::{Lints, parse_claim, parse_streams};
+pub use queue::{Lease, Names, Progress, Queue, Report, Skip, Take, Work};
+pub use render::{answered, claimed, described, event, refused, reported, taken, webhook_body};
+pub use request::{FailingStream, Lints, parse_claim, parse_streams, parse_take};
 pub use root::Root;
 pub use rules::Rules;
 pub use secrets::{Secrets, Seed};
@@ -81,7 +84,7 @@ pub use signing::SigningKey;
 pub use state::{Answer, Condition, Linked, Owner, Pending, Subscription, Wake};
 pub use target::{Networks, Target, is_public};
 pub use token::{TokenKey, WakeToken};
-pub use watch::{Notification, Notifications, Page, Pattern, StreamPosition, Watcher};
+pub use watch::{Details, Notification, Notifications, Page, Pattern, StreamPosition, Watcher};
 
 /// Begins the id of the producer with which a subscription appends to its wake stream. Its number follows, in 16
 /// hexadecimal digits.

@@ -59,3 +59,12 @@ pub(crate) const MATCH_GRACE_MS: u64 = 10_000;
 
 /// Added to the generation on restore: more than the number of wakes during one backup.
 pub(crate) const RESTORED_GENERATIONS: u64 = 1_000_000;
+
+/// The distance between the epochs of two leases. A worker needs a greater epoch for each of its writers.
+pub(crate) const EPOCHS_PER_LEASE: u64 = 1000;
+
+/// A worker's error is cut to this many characters.
+pub(crate) const MAX_ERROR_CHARS: usize = 500;
+
+/// The longest time for which a take waits, in milliseconds.
+pub(crate) const MAX_WAIT_MS: u64 = 30_000;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use weir_protocol::{StreamName, Timestamp};
+use weir_protocol::{Incarnation, StreamName, Timestamp};
 
 use crate::error::{Code, Refusal};
 use crate::json;
@@ -38,7 +38,9 @@ fn linked_path(subscription: &Subscription, stream: &str) -> String {
 fn linked(subscription: &Subscription, stream: &str, link: &Linked) -> json::Link {
     json::Link {
         acked_offset: link.acked_offset(),
+        failure: None,
         has_pending: None,
+        holder: None,
         link_type: if link.explicit { "explicit" } else { "glob" }.to_owned(),
         path: linked_path(subscription, stream),
         pending_bytes: None,
@@ -63,6 +65,17 @@ pub fn described(
     let links = most_pending(subscription, max_streams.min(MAX_TOLD));
     let more = subscription.link_count() - links.len();
     let streams = links.into_iter().map(|(stream, link)| json::Link {
+        failure: link.work.as_ref().and_then(|work| {
+            Some(json::Failure {
+                attempts: work.attempts,
+                error: work.error.clone()?,
+                next_attempt_at: time(work.ready_at.filter(|_| work.lease.is_none())),
+            })
+        }),
+        holder: link
+            .work
+            .as_ref()
+            .and_then(|work| Some(work.lease.as_ref()?.holder.clone())),
         pending_bytes: Some(link.pending_bytes()),
         tail_offset: link.seen.exists().then(|| link.seen.offset(link.seen.tail)),
         ..linked(subscription, stream, link)
@@ -76,9 +89,10 @@ pub fn described(
         delivery: is_failing.then(|| json::FailedDelivery {
             failures: subscription.failures,
             last_failure: subscription.last_failure.clone(),
-            next_attempt_at: time(wake.as_ref().and_then(|wake| wake.deliver_at)),
+            next_attempt_at: time(subscription.deliver_at()),
         }),
         description: config.description.clone(),
+        failing_streams: subscription.queue.map(|queue| queue.failing_streams),
         id: id.clone(),
         last_answer: subscription.last_answer.as_ref().map(answered),
         lease_ttl_ms: config.lease_ttl_ms,
@@ -89,12 +103,13 @@ pub fn described(
         pending_bytes: pending().map(Linked::pending_bytes).sum(),
         pending_only: subscription.is_pending_only(),
         pending_streams: pending().count() as u64,
+        start: config.from_start.then(|| "beginning".to_owned()),
         status: if is_failing { "failed" } else { "active" }.to_owned(),
         streams: streams.collect(),
         streams_left_out: subscription.is_full || (subscription.catches_up && subscription.match_at.is_some()),
         subscription_id: id.clone(),
         suspended: subscription.suspended.clone(),
-        kind: if config.is_webhook() { "webhook" } else { "pull-wake" }.to_owned(),
+        kind: config.kind().to_owned(),
         wake: wake.as_ref().map(|wake| json::CurrentWake {
             generation: subscription.generation,
             holder: wake.holder.clone(),
@@ -108,11 +123,11 @@ pub fn described(
     }
 }
 
-/// All links by name, or if they are more than `limit`, those that lag most.
+/// All links by name, or if they are more than `limit`, those that fail and those that lag most.
 fn most_pending(subscription: &Subscription, limit: usize) -> Vec<(&String, &Linked)> {
     let mut links: Vec<_> = subscription.links.iter().collect();
     if links.len() > limit {
-        links.sort_by_key(|(_, link)| Reverse(link.pending_bytes()));
+        links.sort_by_key(|(_, link)| Reverse((link.is_failing(), link.pending_bytes())));
         links.truncate(limit);
     }
     links
@@ -217,6 +232,48 @@ pub fn claimed(subscription: &Subscription, wake: &Wake, token: &str) -> json::C
         streams: streams(subscription, tail),
         token: token.to_owned(),
         wake_id: wake.id.clone(),
+    }
+}
+
+/// The response to a take.
+#[must_use]
+pub fn taken(subscription: &Subscription) -> json::Taken {
+    let stream = |(stream, link): (&String, &Linked)| {
+        let work = link.work.as_ref()?;
+        let lease = work.lease.as_ref()?;
+        let incarnation = link.seen.details.map(|details| Incarnation {
+            id: link.seen.incarnation,
+            created_at: Timestamp::from_millis(details.created_at),
+        });
+        Some(json::TakenStream {
+            attempt: work.attempts,
+            closed: link.seen.gone && link.has_unhandled_close(),
+            deleted: link.seen.gone,
+            epoch: lease.epoch,
+            incarnation: incarnation.map(|incarnation| incarnation.to_string()),
+            missed: lease.has_missed,
+            offset: link.seen.offset(link.resumes_at()),
+            path: path(&subscription.relative_name(stream)),
+        })
+    };
+    json::Taken {
+        fence: format!("worker-{:016x}", subscription.number),
+        idle: subscription.match_at.is_none() && subscription.queue.is_some_and(|queue| queue.ready_at.is_none()),
+        lease_ttl_ms: subscription.config.lease_ttl_ms,
+        streams: subscription.links.iter().filter_map(stream).collect(),
+    }
+}
+
+/// The response to a report to the subscription `id`.
+#[must_use]
+pub fn reported(id: &str, lost: &[String]) -> json::Reported {
+    let root = crate::Root::of_id(id).map(|(root, _)| root);
+    let relative = |stream: &String| {
+        root.as_ref()
+            .map_or_else(|| path(stream), |root| path(&root.relative(stream)))
+    };
+    json::Reported {
+        lost: lost.iter().map(relative).collect(),
     }
 }
 

@@ -110,7 +110,7 @@ impl Root {
     }
 
     /// A name, a URL path or a pattern without the root's segments.
-    fn relative(&self, full: &str) -> String {
+    pub(crate) fn relative(&self, full: &str) -> String {
         let segments = self.0.as_str().split('/').count();
         full.splitn(segments + 1, '/').last().unwrap_or_default().to_owned()
     }

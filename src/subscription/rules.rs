@@ -118,6 +118,17 @@ impl Rules {
         self >= Self::V11
     }
 
+    /// Whether new data ends the delay of a wake that no worker holds.
+    pub(crate) fn hastens_wakes(self) -> bool {
+        self >= Self::V11
+    }
+
+    /// Whether there are worker subscriptions, with the watches that they need, and whether a subscription can begin at the start.
+    #[must_use]
+    pub fn has_workers(self) -> bool {
+        self >= Self::V11
+    }
+
     /// Whether a subscription counts the streams that were gone before it had acknowledged them.
     pub(crate) fn counts_missed_streams(self) -> bool {
         self >= Self::V11

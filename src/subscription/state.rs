@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::command::Fence;
 use crate::config::Config;
+use crate::queue::{Queue, Work};
 use crate::rules::Rules;
 use crate::watch::StreamPosition;
 
@@ -87,6 +88,9 @@ pub struct Subscription {
     /// How many streams expired or were deleted with unacknowledged messages. Needs cluster version 11.
     #[prost(uint64, tag = "25")]
     pub missed_streams: u64,
+    /// Only for a worker subscription.
+    #[prost(message, optional, tag = "26")]
+    pub queue: Option<Queue>,
 }
 
 /// The result of an attempt to post a webhook.
@@ -164,6 +168,12 @@ pub struct Wake {
     /// Whether its worker has moved a cursor. From cluster version 4 on.
     #[prost(bool, tag = "8")]
     pub has_progress: bool,
+    /// Whether data has arrived that the running attempt to deliver it may not name. This and the next field need version 11.
+    #[prost(bool, tag = "9")]
+    pub has_news: bool,
+    /// When its pending streams are watched, if no worker has claimed it by then. Their next message then announces it again.
+    #[prost(uint64, optional, tag = "10")]
+    pub watch_at: Option<u64>,
 }
 
 /// A linked stream.
@@ -197,6 +207,9 @@ pub struct Linked {
     /// How much of this incarnation was trimmed before it was acknowledged. From cluster version 5 on.
     #[prost(uint64, tag = "9")]
     pub trimmed_bytes: u64,
+    /// Only in a worker subscription.
+    #[prost(message, optional, tag = "10")]
+    pub work: Option<Work>,
 }
 
 /// What is pending in all links of a subscription, as far as their streams have reported it.
@@ -223,9 +236,9 @@ pub enum Condition {
     Idle,
     /// A worker holds the wake, or it is being delivered.
     Awake,
-    /// The wake was announced more than once, and no worker has claimed it.
+    /// The wake was announced more than once, and no worker has claimed it. Or no worker takes the streams that are ready.
     Unclaimed,
-    /// The last attempt to deliver the wake has failed.
+    /// The last attempt to deliver the wake has failed, or a worker's last attempt at one of the streams.
     Failing,
 }
 
@@ -271,6 +284,15 @@ impl Subscription {
     /// The condition. Needs no links.
     #[must_use]
     pub fn condition(&self) -> Condition {
+        if let Some(queue) = self.queue {
+            return match queue.ready_at {
+                None => Condition::Idle,
+                Some(_) if self.failures > 0 => Condition::Failing,
+                Some(_) if queue.is_unattended => Condition::Unclaimed,
+                Some(_) if queue.failing_streams > 0 => Condition::Failing,
+                Some(_) => Condition::Awake,
+            };
+        }
         match &self.wake {
             None => Condition::Idle,
             Some(wake) if wake.lease_until.is_some() => Condition::Awake,

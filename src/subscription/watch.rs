@@ -1,7 +1,8 @@
 //! The records that a stream's group keeps for subscriptions: watches, patterns and undelivered notifications.
 //!
 //! A watch is durable and fires once: the next change stores a notification, in the same transaction. The group's
-//! leader delivers it to every watching subscription, and then removes it together with their watches.
+//! leader delivers it to every watching subscription, and then removes it together with their watches. The watches of
+//! worker subscriptions stay, so that they learn how far a stream had grown when it was deleted.
 
 use weir_protocol::{History, Offset};
 
@@ -25,9 +26,60 @@ pub struct StreamPosition {
     /// Its encoded [`History`] from `base` on.
     #[prost(uint64, repeated, tag = "5")]
     pub history: Vec<u64>,
+    /// This and the next field need cluster version 11.
+    #[prost(message, optional, tag = "6")]
+    pub details: Option<Details>,
+    /// In a notification: how the incarnation before has ended, if its own notification was not delivered.
+    #[prost(message, optional, boxed, tag = "7")]
+    pub replaced: Option<Box<Self>>,
+}
+
+/// What only worker subscriptions need to know of a stream.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Details {
+    /// The second part of its incarnation, in milliseconds since 1970.
+    #[prost(uint64, tag = "1")]
+    pub created_at: u64,
+    /// Whether it is closed.
+    #[prost(bool, tag = "2")]
+    pub is_closed: bool,
+    /// Whether some of its own messages were trimmed.
+    #[prost(bool, tag = "3")]
+    pub is_trimmed: bool,
 }
 
 impl StreamPosition {
+    /// Whether the stream is known to be closed.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.details.is_some_and(|details| details.is_closed)
+    }
+
+    /// The position without that of the incarnation before.
+    #[must_use]
+    pub fn alone(&self) -> Self {
+        Self {
+            replaced: None,
+            ..self.clone()
+        }
+    }
+
+    /// Adds what another position of the same incarnation knows, whether that is earlier or later.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        if other.incarnation != self.incarnation {
+            return;
+        }
+        if other.tail > self.tail {
+            self.tail = other.tail;
+            self.history.clone_from(&other.history);
+        }
+        self.base = self.base.max(other.base);
+        self.gone |= other.gone;
+        if !self.is_closed() {
+            self.details = other.details.or(self.details);
+        }
+    }
+
     /// The tags of the stream's offsets from `base` on.
     #[must_use]
     pub fn history(&self) -> History {
@@ -72,6 +124,19 @@ pub struct Watcher {
     /// The pattern that matched the new stream, if any.
     #[prost(string, optional, tag = "4")]
     pub matched: Option<String>,
+    /// Whether it is a worker subscription's, which also waits for a close. Needs cluster version 11.
+    #[prost(bool, tag = "5")]
+    pub stays: bool,
+}
+
+impl Watcher {
+    /// Whether the stream has changed in a way that this watcher waits for.
+    #[must_use]
+    pub fn lags(&self, now: &StreamPosition) -> bool {
+        let lacks_details = now.details.is_some() && self.seen.details.is_none();
+        let lacks_close = now.is_closed() && !self.seen.is_closed();
+        self.seen.differs(now) || (self.stays && now.exists() && (lacks_details || lacks_close))
+    }
 }
 
 /// A stream's change, and the subscriptions to notify.
@@ -89,6 +154,9 @@ pub struct Notification {
     /// Whether `watchers` is complete.
     #[prost(bool, tag = "4")]
     pub is_whole: bool,
+    /// In a settle: the numbers of the subscriptions that keep their watches. Needs cluster version 11.
+    #[prost(uint64, repeated, tag = "5")]
+    pub kept: Vec<u64>,
 }
 
 /// A list of notifications.

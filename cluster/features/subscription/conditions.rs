@@ -52,7 +52,8 @@ async fn count(group: &Group) -> Result<Conditions, Fault> {
     let mut counts = Conditions::new();
     let mut next = Some(String::new());
     while let Some(from) = next {
-        let read = move |storage: &dyn Storage| subscriptions::conditions(storage, &from, COUNT_PAGE_ENTRIES);
+        let now = group.host.now().steady.as_millis();
+        let read = move |storage: &dyn Storage| subscriptions::conditions(storage, &from, COUNT_PAGE_ENTRIES, now);
         let (conditions, rest) = group.host.read_store(read).await?;
         for condition in conditions {
             *counts.entry(condition.name()).or_default() += 1;

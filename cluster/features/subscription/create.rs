@@ -6,7 +6,8 @@ use tokio::time::Instant;
 use weir_budget::Held;
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{
-    Action, Command, Config, Create, Created, Owner, StreamPosition, StreamPositions, Subscription, SubscriptionFailure,
+    Action, Code, Command, Config, Create, Created, NEEDS_UPGRADE, Owner, Refusal, StreamPosition, StreamPositions,
+    Subscription, SubscriptionFailure,
 };
 
 use super::Service;
@@ -34,8 +35,16 @@ impl Service {
         let owner = owner.map(|owner| self.identified(owner));
         let mut spellings = std::mem::take(&mut config.spellings);
         let lints = config.lints.take().unwrap_or_default();
-        // Any link may be the reason why it is suspended.
-        let existing = self.find(id, Selection::All).await?;
+        if (config.is_worker || config.from_start) && !self.has_workers() {
+            return Err(Refusal::new(Code::NotSupported, NEEDS_UPGRADE).into());
+        }
+        // Any link may be the reason why it is suspended. But every worker repeats its create, and has no use for the links.
+        let links = if config.is_worker {
+            Selection::Head
+        } else {
+            Selection::All
+        };
+        let existing = self.find(id, links.clone()).await?;
         if existing.is_none() {
             lints.check()?;
         }
@@ -91,10 +100,10 @@ impl Service {
         if subscription.match_at.is_some() {
             subscription.memory = None;
             self.register_pattern(&subscription).await?;
-            subscription = self.load(id, Selection::All).await?;
+            subscription = self.load(id, links).await?;
         } else if subscription.links.is_empty() && subscription.links_apart > 0 {
             subscription.memory = None;
-            let complete = self.find(id, Selection::All).await?;
+            let complete = self.find(id, links).await?;
             if let Some(complete) = complete.filter(|complete| complete.number == subscription.number) {
                 subscription = complete;
             }

@@ -107,7 +107,7 @@ impl Service {
                         stream: stream.clone(),
                         seen: watcher.seen.clone(),
                         watchers: vec![watcher],
-                        is_whole: false,
+                        ..Notification::default()
                     };
                     removals.push((stream, Action::Settle(cancellation)));
                 }
@@ -169,9 +169,12 @@ impl Service {
             }
             let id = subscription.id.clone();
             if attempt > STEPS && began.elapsed() >= CLAIMED_WAKE_TIMEOUT {
-                let text = format!(
-                    "the subscription '{id}' still refers to a deleted stream, because a worker holds its wake"
-                );
+                let cause = if subscription.config.is_worker {
+                    "its workers have not handled the delete"
+                } else {
+                    "a worker holds its wake"
+                };
+                let text = format!("the subscription '{id}' still refers to a deleted stream, because {cause}");
                 return Err(Refusal::new(Code::AlreadyClaimed, text).into());
             }
             if let Some(action) = next_step(&subscription, &gone, began.elapsed())

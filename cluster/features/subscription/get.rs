@@ -97,13 +97,16 @@ impl Service {
             let held = is_held.then(|| "the cluster is a copy, and sends no webhooks until it is promoted".to_owned());
             subscription.suspended = self.suspended(subscription).or(held);
             self.resolve_base_url(subscription);
+            if let Ok(group) = self.router().control_group(&subscription.id) {
+                subscription.check_attendance(group.remote.reported_now().steady.as_millis());
+            }
         }
         // The positions of streams need a quorum.
         if consistency == Consistency::Eventual {
             return;
         }
         let links = subscriptions.iter().flat_map(|subscription| &subscription.links);
-        let stale = links.filter(|(_, link)| link.seen.exists() && !link.watched);
+        let stale = links.filter(|(_, link)| link.seen.exists() && !link.watched && link.work.is_none());
         let stale: BTreeSet<String> = stale.map(|(stream, _)| stream.clone()).collect();
         // If a group is unavailable, keep the stored positions.
         let Ok(current) = self

@@ -6,6 +6,7 @@
 //! | `create`, `get`, `update`, `delete`, `link` | operations of clients |
 //! | `quota` | the policies' limits on subscriptions |
 //! | `claim`, `authenticate`, `acknowledge` | operations of workers |
+//! | `queue` | operations of worker subscriptions |
 //! | `duties`, `backoffs` | rounds of background work for the groups that this node leads; backoff of failed steps |
 //! | `relay` | round: delivers change notifications to subscriptions |
 //! | `upkeep` | round: sets watches, announces wakes, ends leases |
@@ -49,6 +50,7 @@ mod ops;
 mod owner;
 mod pattern;
 mod positions;
+mod queue;
 mod quota;
 mod recheck;
 mod relay;

@@ -50,7 +50,7 @@ impl Service {
                 .iter()
                 .filter(|stream| pattern.matches(stream.name.as_str()));
             let found: StreamPositions = matching
-                .map(|stream| (stream.name.to_string(), seen(&stream.metadata)))
+                .map(|stream| (stream.name.to_string(), seen(&stream.metadata, self.has_workers())))
                 .collect();
             request.after = page.streams.last().map(|stream| stream.name.to_string());
             if !found.streams.is_empty() || !page.more {

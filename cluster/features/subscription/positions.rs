@@ -4,20 +4,27 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use weir_protocol::{Consistency, HeadError, StreamMetadata, StreamName};
-use weir_subscription::{Code, Refusal, StreamPosition, StreamPositions, Subscription, SubscriptionFailure};
+use weir_subscription::{Code, Details, Refusal, StreamPosition, StreamPositions, Subscription, SubscriptionFailure};
 
 use super::Service;
 use crate::base::limits::{OPTIONAL_READ_TIMEOUT, SUBSCRIPTION_STEPS_IN_FLIGHT};
 
-/// A stream's metadata in the form that subscriptions keep.
-pub(crate) fn seen(metadata: &StreamMetadata) -> StreamPosition {
+/// A stream's metadata in the form that subscriptions keep. Replicas of the last release would drop the details.
+pub(crate) fn seen(metadata: &StreamMetadata, has_details: bool) -> StreamPosition {
     let base = metadata.next_offset.position().saturating_sub(metadata.total_bytes);
+    let inherited = metadata.fork.as_ref().map_or(0, |(_, boundary)| boundary.position());
     StreamPosition {
         incarnation: metadata.incarnation.id,
         tail: metadata.next_offset.position(),
         gone: false,
         base,
         history: metadata.history.since(base).encode(),
+        details: has_details.then(|| Details {
+            created_at: metadata.created_at().as_millis(),
+            is_closed: metadata.closed,
+            is_trimmed: base > inherited,
+        }),
+        replaced: None,
     }
 }
 
@@ -103,7 +110,7 @@ impl Service {
             .head(&self.client, &name_of(&stream)?, Consistency::Linearizable)
             .await
         {
-            Ok(metadata) => seen(&metadata),
+            Ok(metadata) => seen(&metadata, self.has_workers()),
             Err(HeadError::Fault(fault)) => return Err(fault.into()),
             Err(HeadError::NotFound | HeadError::Gone) => match link {
                 // An earlier read may still renew an expired stream. Only its state machine knows that it is gone.

@@ -15,12 +15,12 @@ use weir_subscription::{Code, Refusal, SubscriptionFailure};
 use super::{Service, ops};
 use crate::replication::group::Group;
 
-/// By prefix or id: the lock that a request holds from its count until it is applied.
+/// A fair lock for each prefix or id. A quota's is held from a request's count until that is applied.
 #[derive(Default)]
-pub(super) struct CountLocks(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
+pub(super) struct Locks(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
 
-impl CountLocks {
-    async fn lock(&self, path: &str) -> OwnedMutexGuard<()> {
+impl Locks {
+    pub(super) async fn lock(&self, path: &str) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.0.lock();
             locks.retain(|_, lock| lock.strong_count() > 0);

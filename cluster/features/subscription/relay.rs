@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt as _, stream};
-use weir_subscription::{Action, Notification, Notify, Pattern, SubscriptionFailure, Watcher};
+use weir_subscription::{Action, Notification, Notify, Pattern, Response, SubscriptionFailure, Watcher};
 
 use super::pattern::is_gone;
 use super::{Service, ops};
@@ -86,7 +86,7 @@ impl Service {
             let result = self.notify(group, change, watcher).await;
             let target_group = self.router().control_group(&watcher.id)?.id();
             match &result {
-                Ok(()) => self.notify_backoffs.clear(&target_group),
+                Ok(_) => self.notify_backoffs.clear(&target_group),
                 Err(refusal) => self.notify_backoffs.fail(target_group, refusal),
             }
             result
@@ -94,12 +94,15 @@ impl Service {
         let deliveries = stream::iter(0..change.watchers.len())
             .map(deliver)
             .buffered(concurrency);
-        let mut results = deliveries.collect::<Vec<_>>().await.into_iter();
+        let results = deliveries.collect::<Vec<_>>().await;
         let count = notification.watchers.len();
         // The results are in the order of the watchers.
-        notification
-            .watchers
-            .retain(|_| results.next().is_some_and(|result| result.is_ok()));
+        for (watcher, result) in std::mem::take(&mut notification.watchers).into_iter().zip(results) {
+            if let Ok(is_kept) = result {
+                notification.kept.extend(is_kept.then_some(watcher.number));
+                notification.watchers.push(watcher);
+            }
+        }
         let all_notified = notification.watchers.len() == count;
         notification.is_whole &= all_notified;
         if all_notified || !notification.watchers.is_empty() {
@@ -109,12 +112,13 @@ impl Service {
         Ok(all_notified)
     }
 
+    /// Returns whether the subscription keeps its watch.
     async fn notify(
         &self,
         group: &Group,
         notification: &Notification,
         watcher: &Watcher,
-    ) -> Result<(), SubscriptionFailure> {
+    ) -> Result<bool, SubscriptionFailure> {
         let change = Notify {
             number: watcher.number,
             stream: notification.stream.clone(),
@@ -131,11 +135,13 @@ impl Service {
                         pattern: pattern.clone(),
                         wake_stream: None,
                     };
-                    self.propose(group, "", Action::DropPattern(pattern)).await.map(drop)
+                    self.propose(group, "", Action::DropPattern(pattern))
+                        .await
+                        .map(|_| false)
                 }
-                None => Ok(()),
+                None => Ok(false),
             },
-            result => result.map(drop),
+            result => Ok(result? == Response::KeepsWatch(true)),
         }
     }
 }

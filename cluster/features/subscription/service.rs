@@ -9,13 +9,14 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use weir_budget::{Client, Held};
 use weir_meta::MetaState;
-use weir_protocol::{Consistency, StreamName, Timestamp};
+use weir_protocol::{Consistency, Feature, StreamName, Timestamp};
 use weir_storage::features::subscriptions::Selection;
-use weir_subscription::api::SubscriptionApi;
+use weir_subscription::api::{Patience, SubscriptionApi};
 use weir_subscription::json::PublicKey;
 use weir_subscription::{
-    Acknowledgement, Action, Answer, Claimed, Code, Config, Created, ListOptions, MAX_ID_BYTES, Owner, Page, Pending,
-    Refusal, Response, StreamPositions, Subscription, SubscriptionFailure, Transport, Update,
+    Acknowledgement, Action, Answer, Claimed, Code, Config, Created, FailingStream, ListOptions, MAX_ID_BYTES, Owner,
+    Page, Pending, Refusal, Report, Response, StreamPositions, Subscription, SubscriptionFailure, Take, Transport,
+    Update,
 };
 
 use super::backoffs::Backoffs;
@@ -24,7 +25,7 @@ use super::counters;
 use super::in_flight::InFlight;
 use super::keys::SecretsCache;
 use super::ops::{self, CommandDelay};
-use super::quota::CountLocks;
+use super::quota::Locks;
 use crate::base::limits::{LONGEST_GROUP_PAUSE, LONGEST_SUBSCRIPTION_PAUSE};
 use crate::features::streams::ClusterStreams;
 use crate::replication::replicas::Router;
@@ -74,8 +75,9 @@ pub(crate) struct ServiceState {
     pub(super) upkeep_backoffs: Arc<Backoffs<String>>,
     /// Subscriptions for whose pattern this node lists streams in the background.
     pub(super) scanning: Arc<Mutex<BTreeSet<String>>>,
-    pub(super) create_locks: CountLocks,
-    pub(super) link_locks: CountLocks,
+    pub(super) create_locks: Locks,
+    pub(super) link_locks: Locks,
+    pub(super) take_locks: Locks,
     /// By group: the stream at which the next round of notifications begins, unless that is the first.
     pub(super) relay_cursors: Mutex<BTreeMap<u64, String>>,
 }
@@ -122,8 +124,9 @@ impl Service {
             position_backoffs: Backoffs::new("reading a group's stream positions", LONGEST_SUBSCRIPTION_PAUSE),
             upkeep_backoffs: Arc::new(Backoffs::new("subscription upkeep", LONGEST_SUBSCRIPTION_PAUSE)),
             scanning: Arc::default(),
-            create_locks: CountLocks::default(),
-            link_locks: CountLocks::default(),
+            create_locks: Locks::default(),
+            link_locks: Locks::default(),
+            take_locks: Locks::default(),
             relay_cursors: Mutex::default(),
         };
         Self {
@@ -151,6 +154,11 @@ impl Service {
     /// The cluster's wall clock, in seconds since 1970.
     pub(super) fn wall_seconds(&self) -> u64 {
         self.router().context().time.wall().as_millis() / 1000
+    }
+
+    /// Whether the cluster's version has worker subscriptions.
+    pub(super) fn has_workers(&self) -> bool {
+        self.states.borrow().has(Feature::WorkerSubscriptions)
     }
 
     /// Refuses an invalid id, and any request while the node serves no clients.
@@ -304,6 +312,32 @@ impl SubscriptionApi for Service {
         report: Acknowledgement,
     ) -> Result<(), SubscriptionFailure> {
         self.for_client(client).release(id, token, report).await
+    }
+
+    async fn take(
+        &self,
+        client: &Client,
+        id: &str,
+        take: Take,
+        patience: Option<Patience<'_>>,
+    ) -> Result<Subscription, SubscriptionFailure> {
+        let service = self.for_client(client);
+        match patience {
+            Some(patience) => service.take(id, take, patience).await,
+            None => service.take_now(id, take).await,
+        }
+    }
+
+    async fn report(&self, client: &Client, id: &str, report: Report) -> Result<Vec<String>, SubscriptionFailure> {
+        self.for_client(client).report(id, report).await
+    }
+
+    async fn retry(&self, client: &Client, id: &str, failing: FailingStream) -> Result<(), SubscriptionFailure> {
+        self.for_client(client).retry(id, failing).await
+    }
+
+    async fn skip(&self, client: &Client, id: &str, failing: FailingStream) -> Result<(), SubscriptionFailure> {
+        self.for_client(client).skip(id, failing).await
     }
 
     async fn list(

@@ -68,7 +68,7 @@ impl Service {
         };
         let mut duties = subscription.duties(now);
         let is_retry = duties.event && subscription.wake.as_ref().is_some_and(|wake| wake.deliveries > 0);
-        if duties.expires || is_retry {
+        if duties.expires || duties.watches_pending || is_retry {
             drop(subscription);
             let Some(active) = load(Selection::Active).await? else {
                 return Ok(());
@@ -81,6 +81,15 @@ impl Service {
             self.command(id, Action::Expire(Nothing {})).await?;
             counters::expired();
             return Ok(());
+        }
+        if duties.watches_pending {
+            let pending = subscription
+                .links
+                .iter()
+                .filter(|(_, link)| link.is_pending() && !link.watched);
+            let pending = pending.map(|(stream, link)| (stream.clone(), link.seen.clone()));
+            let watched = self.watch(&subscription, pending.collect()).await;
+            return work_off().await.and(watched);
         }
         if duties.matches {
             self.scan_in_background(group.id(), &subscription);

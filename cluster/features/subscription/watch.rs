@@ -16,6 +16,7 @@ fn watcher(subscription: &Subscription, seen: StreamPosition) -> Watcher {
         number: subscription.number,
         seen,
         matched: None,
+        stays: subscription.config.is_worker,
     }
 }
 
@@ -84,6 +85,7 @@ impl Service {
                     seen,
                     // Other subscriptions may be watching the stream.
                     is_whole: false,
+                    kept: Vec::new(),
                 };
                 if let Err(refusal) = self.stream_command(&stream, Action::Settle(notification)).await {
                     tracing::debug!(%refusal, "removing a watch failed; the stream's next change will remove it");

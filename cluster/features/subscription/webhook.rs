@@ -97,7 +97,9 @@ impl Service {
         head: &Subscription,
         permit: &mut Permit,
     ) -> Result<(), SubscriptionFailure> {
-        let links = if head.is_pending_only() {
+        let links = if head.config.is_worker {
+            Selection::Head
+        } else if head.is_pending_only() {
             Selection::Active
         } else {
             Selection::All
@@ -111,9 +113,8 @@ impl Service {
             return Ok(());
         };
         self.resolve_base_url(&mut subscription);
-        let Some(wake) = &subscription.wake.clone() else {
-            return Ok(());
-        };
+        // A worker subscription has no wakes. Its webhook names no streams, and only tells the receiver to take some.
+        let wake = &subscription.wake.clone().unwrap_or_default();
         if self.recheck(&subscription, Before::Delivery).await {
             return Ok(());
         }
@@ -200,7 +201,7 @@ impl Service {
             return false;
         };
         let current_wake = current.and_then(|current| current.value.wake);
-        current_wake.is_none_or(|current_wake| current_wake.id != wake.id)
+        current_wake.unwrap_or_default().id != wake.id
     }
 
     /// Builds and signs the request. That uses up the subscription's streams and its memory, as the receiver may take minutes.

@@ -64,7 +64,7 @@ impl Stores<'_> {
         };
         // At time zero, no stream has expired. The groups remove expired streams later.
         match store.head(&name, Moment::default()).map(|head| head.value) {
-            Ok(metadata) => Ok(seen(&metadata)),
+            Ok(metadata) => Ok(seen(&metadata, store.rules()?.has(Feature::WorkerSubscriptions))),
             Err(HeadError::NotFound | HeadError::Gone) => Ok(StreamPosition::default()),
             Err(HeadError::Fault(fault)) => Err(StorageError::Damaged(fault.to_string())),
         }

@@ -9,11 +9,11 @@ use async_trait::async_trait;
 use weir_auth::{Login, Principal, Range, Right};
 use weir_budget::{Client, Held};
 use weir_protocol::{Fault, ListRequest, StreamName, Timestamp};
-use weir_subscription::api::SubscriptionApi;
+use weir_subscription::api::{Patience, SubscriptionApi};
 use weir_subscription::json::PublicKey;
 use weir_subscription::{
-    Acknowledgement, Answer, Claimed, Code, Config, Created, ListOptions, Owner, Page, Pending, Reach, StreamPositions,
-    Subscription, SubscriptionFailure, Update,
+    Acknowledgement, Answer, Claimed, Code, Config, Created, FailingStream, ListOptions, Owner, Page, Pending, Reach,
+    Report, StreamPositions, Subscription, SubscriptionFailure, Take, Update,
 };
 
 use super::guard::within;
@@ -204,6 +204,32 @@ impl SubscriptionApi for SubscriptionGuard {
         report: Acknowledgement,
     ) -> Result<(), SubscriptionFailure> {
         self.subscriptions.release(client, id, token, report).await
+    }
+
+    async fn take(
+        &self,
+        client: &Client,
+        id: &str,
+        take: Take,
+        patience: Option<Patience<'_>>,
+    ) -> Result<Subscription, SubscriptionFailure> {
+        self.require(id)?;
+        self.subscriptions.take(client, id, take, patience).await
+    }
+
+    async fn report(&self, client: &Client, id: &str, report: Report) -> Result<Vec<String>, SubscriptionFailure> {
+        self.require(id)?;
+        self.subscriptions.report(client, id, report).await
+    }
+
+    async fn retry(&self, client: &Client, id: &str, failing: FailingStream) -> Result<(), SubscriptionFailure> {
+        self.require(id)?;
+        self.subscriptions.retry(client, id, failing).await
+    }
+
+    async fn skip(&self, client: &Client, id: &str, failing: FailingStream) -> Result<(), SubscriptionFailure> {
+        self.require(id)?;
+        self.subscriptions.skip(client, id, failing).await
     }
 
     async fn list(

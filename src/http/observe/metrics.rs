@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use weir_protocol::headers;
 
-use crate::request::route::{Route, SUBSCRIPTIONS_PATH};
+use crate::request::route::{QueueOperation, Resource, Route, SUBSCRIPTIONS_PATH};
 
 /// Describes the metrics to the recorder.
 pub(crate) fn describe() {
@@ -67,6 +67,8 @@ impl Operation {
             (Route::Create, _) => Self::Create,
             (Route::Append, _) if has_trim_header(request) => Self::Trim,
             (Route::Append, _) => Self::Append,
+            // It waits like one, and must not count as a slow request.
+            (Route::Control(Resource::Queue(_, QueueOperation::Take), _), _) => Self::LongPoll,
             (Route::Bulk, _) => Self::Bulk,
             (Route::Delete, _) => Self::Delete,
             (Route::List, &Method::GET) => Self::List,

@@ -87,6 +87,22 @@ pub(super) fn paths(schemas: &mut Schemas) -> Vec<(&'static str, Path)> {
             Path::new(TAG, [("post", release_wake(schemas))]),
         ),
         (
+            "/v1/stream/__ds/subscriptions/{id}/take",
+            Path::new(TAG, [("post", take_streams(schemas))]),
+        ),
+        (
+            "/v1/stream/__ds/subscriptions/{id}/report",
+            Path::new(TAG, [("post", report_progress(schemas))]),
+        ),
+        (
+            "/v1/stream/__ds/subscriptions/{id}/retry",
+            Path::new(TAG, [("post", retry_streams(schemas))]),
+        ),
+        (
+            "/v1/stream/__ds/subscriptions/{id}/skip",
+            Path::new(TAG, [("post", skip_message(schemas))]),
+        ),
+        (
             "/v1/stream/__ds/jwks.json",
             Path::new(TAG, [("get", get_signing_keys(schemas))]),
         ),
@@ -222,6 +238,45 @@ fn release_wake(schemas: &mut Schemas) -> Operation {
         .parameters(&["id"])
         .json(schemas.received::<json::Acknowledgement>())
         .response("204", Response::new("Released"))
+        .response("default", Response::shared("ControlError"))
+}
+
+fn take_streams(schemas: &mut Schemas) -> Operation {
+    Operation::new("takeStreams", "Lease streams of a worker subscription")
+        .parameters(&["id"])
+        .json(schemas.received::<json::TakeRequest>())
+        .response(
+            "200",
+            Response::new("The streams, if any were ready").json(schemas.sent::<json::Taken>()),
+        )
+        .response("default", Response::shared("ControlError"))
+}
+
+fn report_progress(schemas: &mut Schemas) -> Operation {
+    Operation::new(
+        "reportProgress",
+        "Move the cursors of leased streams, and renew or end their leases",
+    )
+    .parameters(&["id"])
+    .json(schemas.received::<json::ReportRequest>())
+    .response("200", Response::new("Recorded").json(schemas.sent::<json::Reported>()))
+    .response("default", Response::shared("ControlError"))
+}
+
+fn retry_streams(schemas: &mut Schemas) -> Operation {
+    Operation::new("retryStreams", "End the delay of failing streams")
+        .parameters(&["id"])
+        .json(schemas.received::<json::FailingStream>())
+        .response("204", Response::new("They are ready"))
+        .response("default", Response::shared("ControlError"))
+}
+
+fn skip_message(schemas: &mut Schemas) -> Operation {
+    Operation::new("skipMessage", "Pass over the message at which a stream fails")
+        .description("Fails with 409 `NOT_FAILING` or `INVALID_OFFSET`.")
+        .parameters(&["id"])
+        .json(schemas.received::<json::FailingStream>())
+        .response("204", Response::new("Skipped"))
         .response("default", Response::shared("ControlError"))
 }
 

@@ -25,9 +25,11 @@ pub(crate) const STREAM_METHODS: &str = "GET, HEAD, PUT, POST, DELETE, OPTIONS";
 /// The handler of a request.
 pub(crate) enum Route {
     Append,
-    /// Appends to many streams.
+    /// Appends to many streams, or reads them.
     Bulk,
     Read,
+    /// A read in a bulk request.
+    ReadItem,
     Head,
     Create,
     Delete,
@@ -67,7 +69,18 @@ pub(crate) enum Resource {
     Ack(String),
     Callback(String),
     Release(String),
+    /// An operation of a worker subscription. These are Weir's own extension.
+    Queue(String, QueueOperation),
     Unknown,
+}
+
+/// The last segment of [`Resource::Queue`].
+#[derive(Clone, Copy)]
+pub(crate) enum QueueOperation {
+    Take,
+    Report,
+    Retry,
+    Skip,
 }
 
 /// How the sender of a request is identified.
@@ -183,6 +196,10 @@ impl Resource {
             ["subscriptions", id, "ack"] => Self::Ack(id.into()),
             ["subscriptions", id, "callback"] => Self::Callback(id.into()),
             ["subscriptions", id, "release"] => Self::Release(id.into()),
+            ["subscriptions", id, "take"] => Self::Queue(id.into(), QueueOperation::Take),
+            ["subscriptions", id, "report"] => Self::Queue(id.into(), QueueOperation::Report),
+            ["subscriptions", id, "retry"] => Self::Queue(id.into(), QueueOperation::Retry),
+            ["subscriptions", id, "skip"] => Self::Queue(id.into(), QueueOperation::Skip),
             _ => Self::Unknown,
         }
     }
@@ -192,9 +209,13 @@ impl Resource {
         match self {
             Self::Keys | Self::List | Self::Answers(_) => "GET, HEAD, OPTIONS",
             Self::Subscription(_) => "GET, HEAD, PUT, DELETE, OPTIONS",
-            Self::Update(_) | Self::Links(_) | Self::Claim(_) | Self::Ack(_) | Self::Callback(_) | Self::Release(_) => {
-                "POST, OPTIONS"
-            }
+            Self::Update(_)
+            | Self::Links(_)
+            | Self::Claim(_)
+            | Self::Ack(_)
+            | Self::Callback(_)
+            | Self::Release(_)
+            | Self::Queue(..) => "POST, OPTIONS",
             Self::Link(..) => "DELETE, OPTIONS",
             Self::Unknown => "OPTIONS",
         }

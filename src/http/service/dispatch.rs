@@ -37,6 +37,7 @@ pub(super) async fn dispatch(front_end: &FrontEnd, app: &App, call: &mut Call) -
         Route::Append => return append::handle(app, parts, body).await,
         Route::Bulk => bulk::handle(front_end, app, parts, body).await,
         Route::Read => Box::pin(read::handle(app, parts)).await.into_response(),
+        Route::ReadItem => return Box::pin(read::item::handle(app, parts)).await.into_response(),
         Route::List => Box::pin(list::handle(app, parts)).await.into_response(),
         Route::Usage => Box::pin(usage::handle(app, parts)).await.into_response(),
         Route::Head => Box::pin(head::handle(app, parts)).await.into_response(),

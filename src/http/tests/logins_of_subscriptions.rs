@@ -6,11 +6,11 @@ use weir_auth::Right;
 use weir_budget::{Client, Held};
 use weir_http::Settings;
 use weir_protocol::{StreamName, Timestamp};
-use weir_subscription::api::SubscriptionApi;
+use weir_subscription::api::{Patience, SubscriptionApi};
 use weir_subscription::json::PublicKey;
 use weir_subscription::{
-    Acknowledgement, Claimed, Code, Config, Created, ListOptions, Owner, Page, Pending, Refusal, StreamPositions,
-    Subscription, SubscriptionFailure, Update,
+    Acknowledgement, Claimed, Code, Config, Created, FailingStream, ListOptions, Owner, Page, Pending, Refusal, Report,
+    StreamPositions, Subscription, SubscriptionFailure, Take, Update,
 };
 
 use crate::logins::{bearer, guard};
@@ -133,6 +133,28 @@ impl SubscriptionApi for Fake {
     }
 
     async fn release(&self, _: &Client, _: &str, _: &str, _: Acknowledgement) -> Result<(), SubscriptionFailure> {
+        Ok(())
+    }
+
+    async fn take(
+        &self,
+        _: &Client,
+        id: &str,
+        _: Take,
+        _: Option<Patience<'_>>,
+    ) -> Result<Subscription, SubscriptionFailure> {
+        Ok(subscription(id))
+    }
+
+    async fn report(&self, _: &Client, _: &str, _: Report) -> Result<Vec<String>, SubscriptionFailure> {
+        Ok(Vec::new())
+    }
+
+    async fn retry(&self, _: &Client, _: &str, _: FailingStream) -> Result<(), SubscriptionFailure> {
+        Ok(())
+    }
+
+    async fn skip(&self, _: &Client, _: &str, _: FailingStream) -> Result<(), SubscriptionFailure> {
         Ok(())
     }
 

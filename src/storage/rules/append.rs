@@ -123,8 +123,10 @@ fn append(
         overlay.set_producer(record.id, &headers.id, Some(state));
     }
     if record.tail > start {
-        watch::appended(overlay, name, &mut record);
+        watch::appended(overlay, name, &mut record)?;
         retention::appended(overlay, name, &mut record, start.position(), at)?;
+    } else if append.close {
+        watch::closed(overlay, name, &mut record)?;
     }
     overlay.append(record.id, start.position(), append.payload);
     overlay.notify(

@@ -54,7 +54,7 @@ pub(crate) fn make_tombstone(
 ) -> Result<(), StorageError> {
     overlay.set_deadline(name, record.indexed_deadline, None);
     record.indexed_deadline = None;
-    watch::gone(overlay, name, &mut record);
+    watch::gone(overlay, name, &mut record)?;
     record.state = state;
     record.import = None;
     if overlay.rules().has(Feature::TrimmedTombstones) {
@@ -73,7 +73,7 @@ pub(crate) fn remove(
     mut record: StreamRecord,
 ) -> Result<(), StorageError> {
     let mut name = name.clone();
-    watch::gone(overlay, &name, &mut record);
+    watch::gone(overlay, &name, &mut record)?;
     loop {
         retention::removed(overlay, &name, &mut record)?;
         tier::removed(overlay, &record);

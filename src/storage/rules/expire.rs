@@ -61,7 +61,7 @@ pub(crate) fn expire(
             continue;
         }
         import::end_if_idle(overlay, &name, &mut record, cutoff, at)?;
-        let is_abandoned = writer_timeout::close_if_due(overlay, &name, &mut record, cutoff);
+        let is_abandoned = writer_timeout::close_if_due(overlay, &name, &mut record, cutoff)?;
         if is_abandoned || !record.is_expired(latest_cutoff) {
             overlay.put_with_deadline(&name, record, at);
             continue;

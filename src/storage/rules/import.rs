@@ -290,7 +290,9 @@ fn publish(
         return create::announce(overlay, name, record);
     }
     if import.message_count > 0 {
-        watch::appended(overlay, name, record);
+        watch::appended(overlay, name, record)?;
+    } else if close {
+        watch::closed(overlay, name, record)?;
     }
     let event = TailEvent::Tail {
         next_offset: record.tail,

@@ -2,7 +2,9 @@
 
 use weir_protocol::{StreamName, TailEvent};
 
+use crate::features::subscriptions::watch;
 use crate::overlay::Overlay;
+use crate::types::error::StorageError;
 use crate::types::moment::Moment;
 use crate::types::record::StreamRecord;
 
@@ -23,9 +25,9 @@ pub(super) fn close_if_due(
     name: &StreamName,
     record: &mut StreamRecord,
     cutoff: Moment,
-) -> bool {
+) -> Result<bool, StorageError> {
     if record.writer_deadline().is_none_or(|deadline| cutoff.steady < deadline) {
-        return false;
+        return Ok(false);
     }
     record.closed = true;
     if let Some(writer) = &mut record.writer {
@@ -39,5 +41,6 @@ pub(super) fn close_if_due(
             closed: true,
         },
     );
-    true
+    watch::closed(overlay, name, record)?;
+    Ok(true)
 }

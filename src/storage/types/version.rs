@@ -47,7 +47,7 @@ impl RulesVersion {
 
     /// The rules of subscriptions, if there are any.
     pub(crate) fn of_subscriptions(self) -> Option<Rules> {
-        if self.has(Feature::SubscriptionEnds) {
+        if self.has(Feature::WorkerSubscriptions) {
             Some(Rules::V11)
         } else if self.has(Feature::SubscriptionOptions) {
             Some(Rules::V5)

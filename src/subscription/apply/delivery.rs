@@ -4,7 +4,7 @@ use super::Context;
 use super::wake::backoff_ms;
 use crate::command::{Deliver, Delivery};
 use crate::error::Refusal;
-use crate::limits::{LONGEST_RETRY_MS, MAX_TOLD};
+use crate::limits::{FIRST_RETRY_MS, LONGEST_RETRY_MS, MAX_TOLD};
 use crate::state::{Answer, Subscription};
 
 const CONTENT_TOO_LARGE: u32 = 413;
@@ -29,6 +29,9 @@ impl Subscription {
                 let backoff = backoff_ms(self.failures, LONGEST_RETRY_MS);
                 wake.deliver_at = Some(context.now + jittered(backoff, context.random.1));
                 self.last_failure = deliver.failure;
+                if std::mem::take(&mut wake.has_news) {
+                    self.hasten_wake(context);
+                }
             }
             // A stream of the wake may have been deleted during the attempt.
             self.revise_wake(context);
@@ -44,6 +47,8 @@ impl Subscription {
             let backoff = lease.saturating_mul(1 << (wake.announcements() - 1).min(6));
             if wake.deliver_at.is_some() {
                 wake.deliver_at = Some(context.now + backoff);
+                wake.has_news = false;
+                wake.watch_at = context.rules.hastens_wakes().then_some(context.now + FIRST_RETRY_MS);
             }
             if wake.holder.is_none() && self.pending().is_none() {
                 self.end_wake();
@@ -82,7 +87,7 @@ impl Subscription {
     }
 
     /// Records the webhook's response, even if its worker has already ended the wake.
-    fn record_response(&mut self, deliver: &Deliver, context: &Context) {
+    pub(super) fn record_response(&mut self, deliver: &Deliver, context: &Context) {
         if let Some(status) = deliver.status
             && context.rules.records_responses()
             && deliver.fence.number == self.number
@@ -97,6 +102,6 @@ impl Subscription {
 }
 
 /// Adds a jitter of 20 % either way, so that deliveries that failed together are not retried together.
-fn jittered(backoff_ms: u64, random: u64) -> u64 {
+pub(super) fn jittered(backoff_ms: u64, random: u64) -> u64 {
     backoff_ms * 4 / 5 + random % (backoff_ms * 2 / 5 + 1)
 }

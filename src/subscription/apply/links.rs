@@ -9,11 +9,16 @@ use crate::state::{Linked, Subscription};
 use crate::watch::StreamPosition;
 
 impl Subscription {
-    /// Links named streams. Existing ones are read from their tail, later ones from their start.
+    /// Links named streams. By default, existing ones are read from their tail. Later ones are read from their start.
     pub(super) fn link(&mut self, mut named: StreamPositions, rules: Rules) {
         for (stream, seen) in named.streams.into_iter().zip(named.seen) {
             let spelling = named.spellings.remove(&stream);
-            let link = self.links.entry(stream).or_insert_with(|| begin_at_tail(seen));
+            let begin = if self.config.from_start {
+                begin_at_base
+            } else {
+                begin_at_tail
+            };
+            let link = self.links.entry(stream).or_insert_with(|| begin(seen));
             link.explicit = true;
             if rules.keeps_spellings() && spelling.is_some() {
                 link.spelling = spelling;
@@ -66,7 +71,7 @@ impl Subscription {
     }
 
     /// Whether a stream that matches the pattern can be linked. If not, sets `is_full`, which operators can see.
-    fn admit_match(&mut self, stream: &str, context: &Context) -> bool {
+    pub(super) fn admit_match(&mut self, stream: &str, context: &Context) -> bool {
         let has_room =
             !context.rules.limits_growth() || self.link_count() < MAX_LINKS || self.links.contains_key(stream);
         if !has_room {
@@ -114,7 +119,8 @@ impl Subscription {
             if !self.admit_match(stream, context) {
                 continue;
             }
-            let begin = if self.catches_up { begin_at_base } else { begin_at_tail };
+            let is_from_start = self.catches_up || self.config.from_start;
+            let begin = if is_from_start { begin_at_base } else { begin_at_tail };
             let link = self.links.entry(stream.clone()).or_insert_with(|| begin(seen.clone()));
             link.glob = true;
         }
@@ -135,8 +141,12 @@ impl Subscription {
         if let Some(link) = self.links.get_mut(&change.stream) {
             link.watched = false;
         }
+        let has_news = self.is_news(&change.stream, &change.seen);
         self.observe(&change.stream, &change.seen, context);
         self.revise_wake(context);
+        if has_news {
+            self.hasten_wake(context);
+        }
         self.wake(Some(&change.stream), context);
         Ok(())
     }
@@ -153,10 +163,23 @@ impl Subscription {
                 link.watched = true;
             }
         }
+        let has_news = watching.moved.pairs().any(|(stream, seen)| self.is_news(stream, seen));
         self.observe_all(&watching.moved, context);
         self.revise_wake(context);
+        if has_news {
+            self.hasten_wake(context);
+        }
         self.wake(None, context);
         Ok(())
+    }
+
+    /// Whether a linked stream has data that the subscription does not know of.
+    fn is_news(&self, stream: &str, seen: &StreamPosition) -> bool {
+        let known = self
+            .links
+            .get(stream)
+            .map(|link| (link.seen.incarnation, link.seen.tail));
+        seen.exists() && seen.tail > seen.base && known.is_some_and(|known| known < (seen.incarnation, seen.tail))
     }
 
     pub(super) fn watched(&mut self, mut watched: Watched, context: &Context) -> Result<(), Refusal> {

@@ -7,16 +7,19 @@
 //! | `worker` | claim, acknowledge, release |
 //! | `update` | updates of the delivery settings |
 //! | `delivery` | the results of webhooks and events |
+//! | `queue` | all commands of a worker subscription |
 
 mod delivery;
 mod links;
+mod queue;
 mod update;
 mod wake;
 mod worker;
 
 use crate::command::{Action, Command, Create, Response, StreamPositions};
 use crate::error::{Code, Refusal};
-use crate::limits::MATCH_GRACE_MS;
+use crate::limits::{EPOCHS_PER_LEASE, MATCH_GRACE_MS};
+use crate::queue::Queue;
 use crate::rules::Rules;
 use crate::state::Subscription;
 
@@ -99,9 +102,14 @@ impl Subscription {
             (Some(_), Action::Delete(_)) => return (Change::Remove, Ok(done())),
             (Some(subscription), action) => (subscription, action),
         };
-        let result = subscription.step(action, &context);
+        let result;
+        if subscription.config.is_worker {
+            result = subscription.step_queue(action, &context);
+        } else {
+            result = subscription.step(action, &context);
+            subscription.park_idle_links(&context);
+        }
         subscription.schedule_catch_up(&context);
-        subscription.park_idle_links(&context);
         (Change::Put(Box::new(subscription)), result)
     }
 
@@ -159,6 +167,13 @@ impl Subscription {
             // 0 is reserved for "no subscription".
             number: context.random.0.max(1),
             match_at: create.config.pattern.as_ref().map(|_| context.now + MATCH_GRACE_MS),
+            // So the leases of an earlier subscription with this id have other epochs. They stay exact in JavaScript's numbers.
+            generation: if create.config.is_worker {
+                context.now * EPOCHS_PER_LEASE
+            } else {
+                0
+            },
+            queue: create.config.is_worker.then(Queue::default),
             config: create.config,
             base_url: create.base_url,
             base_url_is_node: create.base_url_is_node && context.rules.adapts_deliveries(),
@@ -209,6 +224,9 @@ impl Subscription {
             Action::Expire(_) if context.is_excerpt && self.wake.is_none() => self.next_wake(context),
             Action::Expire(_) => self.expire(context),
             Action::Restore(restored) => self.restore(&restored, context),
+            Action::Take(_) | Action::Report(_) | Action::Retry(_) | Action::Skip(_) => {
+                return Err(Refusal::of_other_type());
+            }
             Action::Create(_)
             | Action::Delete(_)
             | Action::Watch(_)

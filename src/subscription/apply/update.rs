@@ -9,7 +9,13 @@ impl Subscription {
     pub(super) fn update(&mut self, update: Update, context: &Context) -> Result<(), Refusal> {
         let config = &mut self.config;
         if !config.is_webhook() && (update.webhook_url.is_some() || update.webhook_headers.is_some()) {
-            return Err(Refusal::invalid("a pull-wake subscription has no webhook"));
+            return Err(Refusal::invalid(format!(
+                "a {} subscription has no webhook",
+                config.kind()
+            )));
+        }
+        if config.is_worker && update.pending_only.is_some() {
+            return Err(Refusal::of_worker_subscription());
         }
         if update.webhook_url.is_some() && update.webhook_url != config.webhook_url {
             // Otherwise a client could learn the secrets by pointing the webhook at itself.

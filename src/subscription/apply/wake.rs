@@ -117,8 +117,33 @@ impl Subscription {
         }
     }
 
+    /// Keeps new data from waiting for the delay that other data has caused. Attempts still stay a second apart.
+    pub(super) fn hasten_wake(&mut self, context: &Context) {
+        let wake = self.wake.as_mut().filter(|wake| wake.lease_until.is_none());
+        let Some(wake) = wake.filter(|_| context.rules.hastens_wakes()) else {
+            return;
+        };
+        let Some(deliver_at) = wake.deliver_at.filter(|at| *at > context.now) else {
+            // An attempt may be running.
+            wake.has_news = true;
+            return;
+        };
+        let is_retry = wake.deliveries > 0 || self.failures > 0;
+        let hastened = deliver_at.min(context.now + if is_retry { FIRST_RETRY_MS } else { 0 });
+        if self.config.is_webhook() {
+            // All attempts for one wake have the same body.
+            self.next_wake(context);
+        }
+        if let Some(wake) = &mut self.wake {
+            wake.deliver_at = Some(hastened);
+        }
+    }
+
     /// Ends the wake if its lease has expired.
     pub(super) fn expire(&mut self, context: &Context) {
+        if let Some(wake) = &mut self.wake {
+            wake.watch_at = wake.watch_at.filter(|at| *at > context.now);
+        }
         let lease = self.wake.as_ref().and_then(|wake| wake.lease_until);
         if lease.is_some_and(|until| until <= context.now) {
             self.generation -= u64::from(weir_mutant::is(weir_mutant::Mutant::KeepGeneration));

@@ -33,6 +33,7 @@ impl Subscription {
         wake.holder = Some(claim.worker);
         wake.lease_until = Some(lease_until);
         wake.deliver_at = None;
+        wake.watch_at = None;
         Ok(Response::Subscription(Box::new(self.clone())))
     }
 
@@ -117,6 +118,9 @@ impl Subscription {
     }
 
     fn check_route(&self, is_callback: bool) -> Result<(), Refusal> {
+        if self.config.is_worker {
+            return Err(Refusal::of_worker_subscription());
+        }
         if self.config.is_webhook() != is_callback {
             let right = if is_callback { "ack" } else { "callback" };
             return Err(Refusal::invalid(format!("workers of this subscription use {right}")));

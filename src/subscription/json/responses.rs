@@ -21,13 +21,16 @@ pub struct Subscription {
     pub delivery: Option<FailedDelivery>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
+    /// Of a worker subscription: how many streams have a `failure`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing_streams: Option<u64>,
     pub id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_answer: Option<Answer>,
     pub lease_ttl_ms: u64,
     #[serde(default)]
     pub linked_streams: usize,
-    /// How many streams expired or were deleted with unacknowledged messages.
+    /// How often a stream has lost messages before they were acknowledged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missed_streams: Option<u64>,
     /// How many links `streams` omits.
@@ -43,6 +46,9 @@ pub struct Subscription {
     /// Links with unacknowledged data.
     #[serde(default)]
     pub pending_streams: u64,
+    /// `beginning`, unless the subscription has skipped the messages that existed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start: Option<String>,
     #[cfg_attr(feature = "schemars", schemars(extend("enum" = ["active", "failed"])))]
     pub status: String,
     #[serde(default)]
@@ -56,7 +62,7 @@ pub struct Subscription {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspended: Option<String>,
     #[serde(rename = "type")]
-    #[cfg_attr(feature = "schemars", schemars(extend("enum" = ["webhook", "pull-wake"])))]
+    #[cfg_attr(feature = "schemars", schemars(extend("enum" = ["worker", "webhook", "pull-wake"])))]
     pub kind: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wake: Option<CurrentWake>,
@@ -130,9 +136,15 @@ pub struct Signing {
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Link {
     pub acked_offset: String,
+    /// In a worker subscription.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Failure>,
     /// In wakes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_pending: Option<bool>,
+    /// The worker that has taken the stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
     #[cfg_attr(feature = "schemars", schemars(extend("enum" = ["explicit", "glob"])))]
     pub link_type: String,
     /// The stream, percent-encoded.
@@ -145,6 +157,59 @@ pub struct Link {
     /// Trimmed before they were acknowledged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trimmed_bytes: Option<u64>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(inline))]
+pub struct Failure {
+    pub attempts: u32,
+    pub error: String,
+    /// Absent while an attempt runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schemars", schemars(extend("format" = "date-time")))]
+    pub next_attempt_at: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(inline))]
+pub struct Taken {
+    /// Begins the `Producer-Id` of appends that an `epoch` fences. It differs for a subscription that is created again.
+    pub fence: String,
+    /// Nothing is left to do: no stream is ready, leased or waiting for another attempt.
+    pub idle: bool,
+    pub lease_ttl_ms: u64,
+    pub streams: Vec<TakenStream>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(inline))]
+pub struct TakenStream {
+    /// 1 unless an earlier attempt at the next step has failed.
+    pub attempt: u32,
+    /// Only with `deleted`: the stream was closed before.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub closed: bool,
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub deleted: bool,
+    /// Grows by at least 1,000 with each lease.
+    pub epoch: u64,
+    /// For `Stream-Incarnation` in reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub incarnation: Option<String>,
+    /// Messages before `offset` were trimmed or deleted before they were handled.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub missed: bool,
+    /// Where to go on.
+    pub offset: String,
+    /// The stream, percent-encoded.
+    pub path: String,
+}
+
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(inline))]
+pub struct Reported {
+    /// The paths whose lease has ended. Nothing was recorded for them.
+    pub lost: Vec<String>,
 }
 
 #[derive(Serialize)]

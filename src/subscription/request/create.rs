@@ -18,10 +18,17 @@ impl Config {
     pub fn parse(body: &[u8]) -> Result<Self, Refusal> {
         let mut fields = Fields::of_body(body)?;
         let mut lints = Lints::default();
-        let is_webhook = match fields.text("type")?.as_deref() {
-            Some("webhook") => true,
-            Some("pull-wake") => false,
-            _ => return Err(Refusal::invalid("type must be 'webhook' or 'pull-wake'")),
+        let (is_worker, needs_webhook) = match fields.text("type")?.as_deref() {
+            Some("worker") => (true, false),
+            Some("webhook") => (false, true),
+            Some("pull-wake") => (false, false),
+            _ => return Err(Refusal::invalid("type must be 'worker', 'webhook' or 'pull-wake'")),
+        };
+        let from_start = match fields.text("start")?.as_deref() {
+            None => is_worker,
+            Some("beginning") => true,
+            Some("now") => false,
+            Some(_) => return Err(Refusal::invalid("start must be 'beginning' or 'now'")),
         };
         let pattern = pattern(&mut fields, &mut lints)?;
         let named = names_of(&fields.array("streams", MAX_STREAMS)?.unwrap_or_default(), &mut lints)?;
@@ -35,22 +42,35 @@ impl Config {
             lease_ttl_ms: lease(&mut fields)?,
             description: bounded("description", fields.text("description")?, MAX_DESCRIPTION_BYTES)?,
             pending_only: fields.flag("pending_only")?.unwrap_or_default(),
+            is_worker,
+            from_start,
             ..Self::default()
         };
         if let Some(name) = fields.text("wake_stream")?.filter(|name| !name.is_empty()) {
             lints.name(&name);
             config.wake_stream = Some(stream_name(&name)?.as_str().to_owned());
         }
-        if is_webhook {
-            let missing = || Refusal::invalid("a webhook subscription needs webhook.url");
-            let mut webhook = fields.object("webhook")?.ok_or_else(missing)?;
+        if is_worker && (!config.streams.is_empty() || config.wake_stream.is_some() || config.pending_only) {
+            return Err(Refusal::invalid(
+                "a worker subscription has a pattern, and no streams, wake_stream or pending_only",
+            ));
+        }
+        let missing = || Refusal::invalid("a webhook subscription needs webhook.url");
+        let webhook = if needs_webhook || is_worker {
+            fields.object("webhook")?
+        } else {
+            None
+        };
+        if let Some(mut webhook) = webhook {
             config.webhook_url = Some(url(&mut webhook)?.filter(|url| !url.is_empty()).ok_or_else(missing)?);
             config.webhook_headers = headers(&mut webhook)?.filter(|headers| !headers.is_empty());
             lints.unknown_fields("webhook.", webhook);
             if config.wake_stream.is_some() {
                 lints.warn("wake_stream is not used: a webhook subscription appends nothing to it".to_owned());
             }
-        } else if config.wake_stream.is_none() {
+        } else if needs_webhook {
+            return Err(missing());
+        } else if !is_worker && config.wake_stream.is_none() {
             return Err(Refusal::invalid("a pull-wake subscription needs a wake_stream"));
         }
         lints.unknown_fields("", fields);

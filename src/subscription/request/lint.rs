@@ -8,13 +8,14 @@ use crate::error::Refusal;
 use crate::limits::MAX_LINTS;
 
 /// Names that people try, in lower case and without punctuation, and what to use instead.
-const MISNAMED: [(&[&str], &str); 7] = [
+const MISNAMED: [(&[&str], &str); 8] = [
     (
         &["lease", "leasems", "leasettl", "leasettlms", "leasettlseconds"],
         "use lease_ttl_ms",
     ),
     (&["pattern", "patterns", "glob"], "use pattern"),
     (&["stream", "streams"], "use streams"),
+    (&["start", "from", "fromstart", "frombeginning", "offset"], "use start"),
     (&["wakestream"], "use wake_stream"),
     (&["pendingonly", "webhookpendingonly"], "use pending_only"),
     (&["headers", "webhookheader", "webhookheaders"], "use webhook.headers"),

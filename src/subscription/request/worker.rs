@@ -42,7 +42,11 @@ fn ack(json: &str) -> Result<(StreamName, Offset), Refusal> {
 
 /// Parses the body of a claim: the worker's name.
 pub fn parse_claim(body: &[u8]) -> Result<String, Refusal> {
-    let worker = Fields::of_body(body)?.text("worker")?;
+    worker_name(&mut Fields::of_body(body)?)
+}
+
+pub(super) fn worker_name(fields: &mut Fields<'_>) -> Result<String, Refusal> {
+    let worker = fields.text("worker")?;
     let worker = worker.filter(|worker| (1..=MAX_WORKER_BYTES).contains(&worker.len()));
     worker.ok_or_else(|| Refusal::invalid(format!("worker must be a name of 1 to {MAX_WORKER_BYTES} bytes")))
 }

@@ -10,6 +10,7 @@
 //! | `list` | lists by name: all streams, one level of the hierarchy, and a stream's forks |
 //! | `list_updated` | the most recently updated streams |
 //! | `ownership` | the slots that the group owns |
+//! | `queue` | waits for the streams of a worker subscription |
 //! | `serve` | heads and watches for other nodes |
 
 pub(super) mod barrier;
@@ -18,6 +19,7 @@ mod failover;
 mod list;
 mod list_updated;
 mod ownership;
+mod queue;
 mod read;
 pub(super) mod renew;
 mod serve;

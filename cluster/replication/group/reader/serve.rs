@@ -28,8 +28,15 @@ impl Reader {
     pub(crate) async fn serve_wait(&self, body: Bytes) -> Result<(Status, Bytes), Malformed> {
         let request = pb::WaitRequest::decode(body)?;
         let name = StreamName::new(&request.name).map_err(|_| Malformed)?;
-        let mut watch = Arc::clone(&self.host.watchers).watch(&name);
         let mut reply = pb::WaitReply::default();
+        if let Some(id) = &request.subscription {
+            let Ok(is_ready) = self.wait_for_local_queue(id, &name).await else {
+                return Ok((Status::Unavailable, Bytes::new()));
+            };
+            reply.changed = is_ready;
+            return Ok((Status::Done, reply.encode_to_vec().into()));
+        }
+        let mut watch = Arc::clone(&self.host.watchers).watch(&name);
         match self.head_local(&name, weir_protocol::Consistency::Eventual).await {
             Ok(metadata) => {
                 reply.next_offset = metadata.next_offset.position();

@@ -51,6 +51,7 @@ impl TailWatch for RemoteWatch {
                 after: after.position(),
                 was_closed,
                 timeout_ms: u64::try_from(WAIT_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
+                subscription: None,
             };
             let call = self.call.get_or_insert_with(|| {
                 let remote = Arc::clone(&self.remote);

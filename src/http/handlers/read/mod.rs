@@ -8,10 +8,12 @@
 //! | `message_boundary` | reads from inside a message |
 //! | `caching` | for how long caches may keep the response |
 //! | `catch_up/` | streams stored messages to a reader |
+//! | `item` | a read in a bulk request |
 //! | `live/` | long-poll and SSE |
 
 mod caching;
 mod catch_up;
+pub(crate) mod item;
 mod live;
 mod message_boundary;
 mod query;

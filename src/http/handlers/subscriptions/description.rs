@@ -1,19 +1,20 @@
 //! The JSON of a subscription. It may list 100,000 streams, so its facts are gathered first, and any thread can then write it.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use weir_budget::Client;
 use weir_protocol::Timestamp;
 use weir_subscription::api::SubscriptionApi;
-use weir_subscription::{Pending, Root, Subscription, described, json};
+use weir_subscription::{Linked, Pending, Root, Subscription, described, json};
 
 /// What a description needs besides its subscription.
 pub(super) struct Description {
     key_id: String,
     is_relative: bool,
     max_streams: usize,
-    /// The wake's deadlines, on the steady clock and as times of day.
-    deadlines: Vec<(u64, Option<Timestamp>)>,
+    /// The times that it shows, on the steady clock and as times of day.
+    deadlines: BTreeMap<u64, Option<Timestamp>>,
     /// The stored totals. Without them, only the links that were loaded count.
     pending: Option<Pending>,
 }
@@ -28,10 +29,11 @@ impl Description {
         max_streams: usize,
     ) -> Self {
         let key_id = keys.first().map(|key| key.kid.clone());
-        let deadlines = subscription
-            .wake
-            .iter()
-            .flat_map(|wake| [wake.lease_until, wake.deliver_at]);
+        let failing = subscription.links.values().filter(|link| link.is_failing());
+        let lease_until = subscription.wake.as_ref().and_then(|wake| wake.lease_until);
+        let deadlines = failing
+            .map(Linked::ready_at)
+            .chain([lease_until, subscription.deliver_at()]);
         let convert = |at| (at, subscriptions.time_of_day(&subscription.id, at));
         Self {
             key_id: key_id.unwrap_or_default(),
@@ -60,7 +62,7 @@ impl Description {
         } else {
             Cow::Borrowed(subscription)
         };
-        let time_of_day = |at| self.deadlines.iter().find(|(steady, _)| *steady == at)?.1;
+        let time_of_day = |at| *self.deadlines.get(&at)?;
         let mut described = described(&visible, &self.key_id, self.max_streams, time_of_day);
         if let Some(pending) = self.pending {
             // The loaded links have more recent tails than the stored totals.

@@ -4,9 +4,11 @@
 //! |---|---|
 //! | `description` | the JSON of a subscription |
 //! | `list` | the list of subscriptions |
+//! | `queue` | the operations of worker subscriptions |
 
 mod description;
 pub(crate) mod list;
+mod queue;
 
 use std::collections::BTreeMap;
 
@@ -174,6 +176,7 @@ impl Call<'_> {
             (Resource::Ack(id) | Resource::Callback(id) | Resource::Release(id), &Method::POST) => {
                 self.acknowledge(resource, &parse_id(self.root, id)?, body).await
             }
+            (Resource::Queue(id, operation), &Method::POST) => self.serve_queue(id, *operation, body).await,
             (Resource::Unknown, _) => Err(Refusal::new(Code::UnknownPath, UNKNOWN_PATH).into()),
             _ => Err(Problem::method_not_allowed(resource.methods()).into()),
         }

@@ -1,4 +1,4 @@
-//! `POST /v1/bulk`: one request that appends to many streams.
+//! `POST /v1/bulk`: one request that appends to many streams, or reads them.
 //!
 //! | file | contents |
 //! |---|---|
@@ -8,7 +8,7 @@
 //!
 //! Invariants:
 //! - No item begins before the whole body has arrived and was parsed.
-//! - An item passes the same admission and handler as a single request, so no rule of appends is repeated here.
+//! - An item passes the same admission and handler as a single request, so no rule of appends or reads is repeated here.
 //! - An item waits only for earlier items of its stream: not for other streams, nor for the client to read results.
 
 pub(crate) mod parse;
@@ -61,8 +61,8 @@ pub(crate) fn handle<'a>(
 
 async fn begin(front_end: &FrontEnd, app: &App, parts: &Parts, body: &mut Incoming) -> Result<Run, Problem> {
     if let Some(session) = app.session() {
-        // A client that may append nowhere gets no memory for a body.
-        session.ranges(Right::Append)?;
+        // A client that may do nothing here gets no memory for a body.
+        session.ranges(Right::Read).or_else(|_| session.ranges(Right::Append))?;
     }
     check_headers(&parts.headers)?;
     let (items, reservation) = receive(app, body).await?;

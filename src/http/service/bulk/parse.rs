@@ -47,6 +47,8 @@ pub(crate) struct Item {
     pub(crate) method: Method,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
+    /// The query of a read.
+    pub(crate) query: String,
 }
 
 pub(crate) fn items(body: &[u8]) -> Result<Vec<Item>, Problem> {
@@ -128,7 +130,7 @@ pub(crate) struct BulkItem<'a> {
     /// The name, not percent-encoded.
     #[serde(borrow)]
     stream: Text<'a>,
-    #[cfg_attr(test, schemars(extend("enum" = ["POST", "HEAD"], "default" = "POST")))]
+    #[cfg_attr(test, schemars(extend("enum" = ["POST", "GET", "HEAD"], "default" = "POST")))]
     method: Option<Text<'a>>,
     /// The headers of an append, a close or a keep-alive.
     #[serde(default, deserialize_with = "header_map")]
@@ -142,6 +144,10 @@ pub(crate) struct BulkItem<'a> {
     text: Option<String>,
     /// The body, by default of type `application/octet-stream`.
     base64: Option<Text<'a>>,
+    /// Where a GET begins.
+    offset: Option<Text<'a>>,
+    /// The most stored bytes that a GET returns. A larger first message is sent whole.
+    max_bytes: Option<u64>,
 }
 
 // A string that is copied only if it has escapes.
@@ -154,22 +160,40 @@ impl BulkItem<'_> {
         let method = match self.method.as_ref().map(|method| &*method.0) {
             None | Some("POST") => Method::POST,
             Some("HEAD") => Method::HEAD,
-            Some(_) => return Err("has a method other than POST and HEAD"),
+            Some("GET") => Method::GET,
+            Some(_) => return Err("has a method other than POST, GET and HEAD"),
         };
+        let mut query = String::new();
+        if let Some(Text(offset)) = &self.offset {
+            if !offset
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'))
+            {
+                return Err("has an offset that this server has not returned");
+            }
+            query = format!("offset={offset}&");
+        }
+        if let Some(max_bytes) = self.max_bytes {
+            query += &format!("max_bytes={max_bytes}");
+        }
+        if method != Method::GET && !query.is_empty() {
+            return Err("has offset or max_bytes, so it must have the method GET");
+        }
         let mut body = Bytes::new();
         if let Some((bytes, default_type)) = self.take_body()? {
             body = bytes;
             self.headers.entry(CONTENT_TYPE).or_insert(default_type);
         }
         let has_write_header = self.headers.keys().any(|name| name != headers::STREAM_INCARNATION);
-        if method == Method::HEAD && has_write_header {
-            return Err("is a HEAD, so it must have no body and no header other than stream-incarnation");
+        if method != Method::POST && has_write_header {
+            return Err("is a HEAD or a GET, so it must have no body and no header other than stream-incarnation");
         }
         Ok(Item {
             name: StreamName::new(&self.stream.0),
             method,
             headers: self.headers,
             body,
+            query,
         })
     }
 

@@ -20,12 +20,16 @@ use weir_budget::{Client, Pool};
 
 use super::run::{Finished, Run};
 use crate::admission::permit::ResponsePermit;
+use crate::handlers::read::item::MessageFields;
 use crate::response;
 use crate::state::App;
 
 /// How long a result waits for others. Each piece of a response costs both sides a system call and a wake-up. Readers get the
 /// messages meanwhile.
 const GATHER_TIME: Duration = Duration::from_millis(10);
+
+/// Results are sent without further waiting once they have this size.
+const GATHER_BYTES: usize = 512 * 1024;
 
 /// Responds in one piece if all items finish at about the same time, and otherwise as they finish.
 pub(super) async fn respond(app: &App, request: &Parts, mut run: Run) -> Response {
@@ -85,8 +89,10 @@ impl Unsent {
     }
 
     fn count(&self, lines: Lines) -> Bytes {
-        let permit = ResponsePermit::forced(&self.client, &self.pool, &self.extensions, lines.text.capacity() as u64);
-        let mut piece = Bytes::from(lines.text);
+        let counted: usize = lines.reads.iter().map(Bytes::len).sum();
+        let bytes = lines.text.capacity().saturating_sub(counted) as u64;
+        let permit = ResponsePermit::forced(&self.client, &self.pool, &self.extensions, bytes);
+        let mut piece = Bytes::from_owner(lines);
         permit.held_by(std::slice::from_mut(&mut piece));
         piece
     }
@@ -97,6 +103,15 @@ impl Unsent {
 struct Lines {
     text: Vec<u8>,
     has_unavailable: bool,
+    /// The messages that are copied into `text`. They keep the memory of their reads, so a client that does not receive its
+    /// results gets its further reads refused.
+    reads: Vec<Bytes>,
+}
+
+impl AsRef<[u8]> for Lines {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
 }
 
 impl Lines {
@@ -107,7 +122,9 @@ impl Lines {
             lines.add(first);
         }
         let others = async {
-            while let Some(finished) = run.next().await {
+            while lines.text.len() < GATHER_BYTES
+                && let Some(finished) = run.next().await
+            {
                 lines.add(finished);
             }
         };
@@ -127,9 +144,18 @@ impl Lines {
             status: head.status.as_u16(),
             headers: &head.headers,
             problem,
+            #[cfg(test)]
+            _messages: None,
         };
         // Serialising a struct of plain fields to memory cannot fail.
         let _ = serde_json::to_writer(&mut self.text, &line);
+        if let Some(MessageFields(fields)) = head.extensions.remove() {
+            // They go inside the line's braces.
+            self.text.pop();
+            self.text.extend_from_slice(&fields);
+            self.text.push(b'}');
+            self.reads.push(fields);
+        }
         self.text.push(b'\n');
     }
 }
@@ -152,6 +178,27 @@ pub(crate) struct BulkResult<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<response::problem::Document>"))]
     problem: Option<Box<RawValue>>,
+    #[cfg(test)]
+    #[serde(flatten)]
+    _messages: Option<Messages>,
+}
+
+/// The schema of [`MessageFields`].
+#[cfg(test)]
+#[derive(Serialize, schemars::JsonSchema)]
+struct Messages {
+    /// The messages that a GET has read from a JSON stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    json: Option<Vec<serde_json::Value>>,
+    /// Those of a text stream, if each is valid UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<Vec<String>>,
+    /// Those of any other stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    base64: Option<Vec<String>>,
+    /// The offset after each message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offsets: Option<Vec<String>>,
 }
 
 /// Leaves out the headers that only concern the transport of a response.

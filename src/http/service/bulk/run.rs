@@ -124,17 +124,17 @@ impl Run {
 fn memory_bytes(item: &Item) -> u64 {
     let name_bytes = item.name.as_ref().map_or(0, |name| name.as_str().len());
     let header_bytes: usize = item.headers.values().map(http::HeaderValue::len).sum();
-    ITEM_BYTES + (name_bytes + header_bytes + item.body.len()) as u64
+    ITEM_BYTES + (name_bytes + header_bytes + item.query.len() + item.body.len()) as u64
 }
 
 impl Origin {
     /// Serves an item as the request that it stands for, with that one's metrics and line in the access log.
     async fn serve(&self, item: Item) -> Response {
         let common = &self.front_end.common;
-        let operation = if item.method == Method::HEAD {
-            Operation::Head
-        } else {
-            Operation::Append
+        let operation = match item.method {
+            Method::HEAD => Operation::Head,
+            Method::GET => Operation::Read,
+            _ => Operation::Append,
         };
         let pending = common.request_metrics.begin(operation, Instant::now());
         let record = self
@@ -158,7 +158,7 @@ fn to_call(common: &Common, operation: Operation, item: Item) -> Call {
     let (mut parts, body) = Request::new(Body::from(item.body)).into_parts();
     parts.method = item.method;
     parts.headers = item.headers;
-    let route = match item.name.and_then(|name| uri_of(&name)) {
+    let route = match item.name.and_then(|name| uri_of(&name, &item.query)) {
         Ok(uri) => {
             parts.uri = uri;
             route_of(common, &parts)
@@ -176,12 +176,14 @@ fn to_call(common: &Common, operation: Operation, item: Item) -> Call {
 fn route_of(common: &Common, item: &Parts) -> Route {
     match Route::of(item, &common.settings.roots) {
         route @ (Route::Append | Route::Head) => route,
+        Route::Read => Route::ReadItem,
         // The name is a control path of a tenant's root.
         _ => Route::InvalidName(NameError::Reserved),
     }
 }
 
-fn uri_of(name: &StreamName) -> Result<Uri, NameError> {
-    let path = [STREAM_ROOT, "/", &name.to_url_path()].concat();
+fn uri_of(name: &StreamName, query: &str) -> Result<Uri, NameError> {
+    let separator = if query.is_empty() { "" } else { "?" };
+    let path = [STREAM_ROOT, "/", &name.to_url_path(), separator, query].concat();
     Uri::try_from(path).map_err(|_| NameError::Encoding)
 }

@@ -2,7 +2,7 @@
 
 use weir_protocol::Feature;
 use weir_subscription::{
-    Action, Change, Code, Command, MAX_SUBSCRIPTIONS, Now, Refusal, Reply, Response, Rules, Subscription,
+    Action, Change, Code, Command, MAX_SUBSCRIPTIONS, NEEDS_UPGRADE, Now, Refusal, Reply, Response, Rules, Subscription,
 };
 
 use super::excerpt::Excerpt;
@@ -23,6 +23,10 @@ pub(crate) fn apply(overlay: &mut Overlay<'_>, command: Command, at: Moment) -> 
     let Some(action) = action else {
         return Ok(Reply::default());
     };
+    if action.needs_workers() && !rules.has_workers() {
+        let refusal = Refusal::new(Code::NotSupported, NEEDS_UPGRADE);
+        return Ok(refusal.into());
+    }
     Ok(match action {
         Action::Watch(watcher) => watch::watch(overlay, &key, watcher, at, rules)?.into(),
         Action::Settle(notification) => watch::settle(overlay, &notification)?.into(),

@@ -185,7 +185,7 @@ impl Excerpt {
             for (key, value) in &entries {
                 let key = EntryKey::decode(key)?;
                 let Some(stream) = key.linked_stream() else { continue };
-                let is_index = matches!(key, EntryKey::Indexed { .. });
+                let is_index = matches!(key, EntryKey::Indexed { .. } | EntryKey::Ready { .. });
                 if !is_index && self.subscription.links.contains_key(stream) {
                     continue;
                 }
@@ -225,6 +225,19 @@ impl Excerpt {
         }
         let links = extent.links.saturating_sub(self.subscription.links.len() - before);
         self.add_range(source, (start, middle), Extent { links, ..extent })
+    }
+
+    /// Adds the first links of a worker subscription that are ready by the time `last`.
+    pub(super) fn add_ready(&mut self, source: &impl Source, last: u64, extent: Extent) -> Result<(), StorageError> {
+        let first = self.subscription.queue.and_then(|queue| queue.ready_at);
+        if let Some(first) = first.filter(|first| *first <= last) {
+            self.add_range(
+                source,
+                EntryKey::ready_between(&self.subscription.id, first, last),
+                extent,
+            )?;
+        }
+        Ok(())
     }
 
     /// Adds links of one kind of key, after the stream `after`. Returns the next one, if any.

@@ -16,6 +16,8 @@ use crate::types::error::StorageError;
 pub(crate) enum Class {
     /// The end of the wake: its stream is gone, or it was linked after the webhook's streams were chosen.
     Deferred = b'd',
+    /// Another attempt of a worker subscription's worker, or an operator. From version 11 on.
+    Failing = b'f',
     /// A worker.
     Pending = b'p',
     /// The response to the webhook that names it as pending. A wake has at most [`weir_subscription::MAX_WAKE_STREAMS`].
@@ -25,11 +27,23 @@ pub(crate) enum Class {
 }
 
 impl Class {
-    pub(super) const ALL: [Self; 4] = [Self::Sent, Self::Pending, Self::Unwatched, Self::Deferred];
+    pub(super) const ALL: [Self; 5] = [
+        Self::Sent,
+        Self::Pending,
+        Self::Unwatched,
+        Self::Deferred,
+        Self::Failing,
+    ];
 
     /// `None` for a quiet link.
     pub(super) fn of(link: &Linked, is_webhook: bool) -> Option<Self> {
-        if link.sent.is_some_and(|sent| sent > link.position()) {
+        if link.work.is_some() {
+            // What is pending there has an index of its own, by time.
+            let is_unwatched = !link.watched && !link.seen.gone;
+            is_unwatched
+                .then_some(Self::Unwatched)
+                .or(link.is_failing().then_some(Self::Failing))
+        } else if link.sent.is_some_and(|sent| sent > link.position()) {
             Some(Self::Sent)
         } else if link.is_pending() {
             Some(Self::Pending)
@@ -67,6 +81,8 @@ pub(super) struct Summary {
     /// Whether some links are still stored as an earlier version has left them.
     #[prost(bool, tag = "8")]
     pub(super) has_unindexed: bool,
+    #[prost(uint64, tag = "9")]
+    failing: u64,
 }
 
 /// Follows the subscription in its entry. Each message skips the other's fields.
@@ -91,6 +107,7 @@ impl Summary {
     fn counter(&mut self, class: Class) -> &mut u64 {
         match class {
             Class::Deferred => &mut self.deferred,
+            Class::Failing => &mut self.failing,
             Class::Pending => &mut self.pending,
             Class::Sent => &mut self.sent,
             Class::Unwatched => &mut self.unwatched,
@@ -101,14 +118,18 @@ impl Summary {
         *self.counter(class)
     }
 
-    pub(super) fn add(&mut self, link: &Linked, class: Class) {
-        *self.counter(class) += 1;
+    pub(super) fn add(&mut self, link: &Linked, class: Option<Class>) {
+        if let Some(class) = class {
+            *self.counter(class) += 1;
+        }
         self.pending_streams += u64::from(link.is_pending());
         self.pending_bytes = self.pending_bytes.saturating_add(link.pending_bytes());
     }
 
-    pub(super) fn remove(&mut self, link: &Linked, class: Class) {
-        *self.counter(class) = self.count(class).saturating_sub(1);
+    pub(super) fn remove(&mut self, link: &Linked, class: Option<Class>) {
+        if let Some(class) = class {
+            *self.counter(class) = self.count(class).saturating_sub(1);
+        }
         self.pending_streams = self.pending_streams.saturating_sub(u64::from(link.is_pending()));
         self.pending_bytes = self.pending_bytes.saturating_sub(link.pending_bytes());
     }

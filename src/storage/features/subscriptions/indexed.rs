@@ -14,7 +14,7 @@ use super::excerpt::{Excerpt, Extent, Source as _};
 use super::index::{Class, Summary};
 use super::key::{EntryKey, Kind, Queue};
 use super::stored::move_in_queues;
-use super::turns;
+use super::{queue, turns};
 use crate::overlay::Overlay;
 use crate::types::entry;
 use crate::types::error::StorageError;
@@ -81,6 +81,7 @@ pub(super) fn apply(
     match action {
         Action::Delete(_) => {
             dequeue(overlay, &before);
+            queue::signal(overlay, &before.subscription);
             remove_links(overlay, &command.key)?;
             return Ok(run(Some(&before), command).1);
         }
@@ -90,6 +91,9 @@ pub(super) fn apply(
         }
         Action::Create(_) => before.add_named_streams(overlay)?,
         _ => {}
+    }
+    if before.subscription.config.is_worker {
+        return queue::apply(overlay, before, command, now, rules);
     }
     let has_unindexed = add_named_links(overlay, &mut before, action)?;
     let is_webhook = before.subscription.config.is_webhook();
@@ -182,7 +186,9 @@ fn add_pages(overlay: &Overlay<'_>, excerpt: &mut Excerpt, is_claim: bool) -> Re
             }
             Class::Unwatched if !chooses_streams => {}
             Class::Sent => drop(excerpt.add_class(overlay, class, "", Extent::WAKE)?),
-            Class::Unwatched | Class::Deferred => drop(excerpt.add_class(overlay, class, "", Extent::PAGE)?),
+            Class::Unwatched | Class::Deferred | Class::Failing => {
+                drop(excerpt.add_class(overlay, class, "", Extent::PAGE)?)
+            }
         }
     }
     Ok(next_pending)
@@ -196,7 +202,7 @@ fn dequeue(overlay: &mut Overlay<'_>, excerpt: &Excerpt) {
 }
 
 /// Writes the entries that have changed.
-fn save(overlay: &mut Overlay<'_>, before: Option<Excerpt>, mut after: Subscription, has_unindexed: bool) {
+pub(super) fn save(overlay: &mut Overlay<'_>, before: Option<Excerpt>, mut after: Subscription, has_unindexed: bool) {
     let id = &after.id.clone();
     let mut summary = before.as_ref().and_then(|before| before.summary).unwrap_or_default();
     summary.has_unindexed = has_unindexed;
@@ -272,15 +278,17 @@ fn replace_link(
     let old_class = old.as_ref().and_then(|link| Class::of(link, is_webhook));
     let new_class = new.as_ref().and_then(|link| Class::of(link, is_webhook));
     let key = |class| EntryKey::Indexed { id, class, stream }.encode();
-    if let Some((link, class)) = old.zip(old_class) {
-        summary.remove(&link, class);
-        if old_class != new_class {
+    if let Some(link) = old {
+        summary.remove(&link, old_class);
+    }
+    if let Some(link) = new {
+        summary.add(&link, new_class);
+    }
+    if old_class != new_class {
+        if let Some(class) = old_class {
             overlay.put_entry(key(class), None);
         }
-    }
-    if let Some((link, class)) = new.zip(new_class) {
-        summary.add(&link, class);
-        if old_class != new_class {
+        if let Some(class) = new_class {
             overlay.put_entry(key(class), Some(Bytes::new()));
         }
     }

@@ -12,6 +12,9 @@ const AFTER_SEPARATOR: char = '\u{2}';
 /// Follows the id in the key of [`EntryKey::NamedStreams`]. It is the letter of no [`Class`].
 const NAMED: &str = "n";
 
+/// Follows the id in the key of [`EntryKey::Ready`]. It is the letter of no [`Class`] either.
+const READY: &str = "r";
+
 /// Times have a fixed width in hexadecimal, so that they sort as text.
 const TIME_DIGITS: usize = 16;
 
@@ -118,6 +121,8 @@ pub(crate) enum EntryKey<'a> {
     Indexed { id: &'a str, class: Class, stream: &'a str },
     /// Some of the streams that a subscription's create has named. One large value would slow down every read of its neighbours.
     NamedStreams { id: &'a str, page: u16 },
+    /// When a worker may take a stream, without a value. From version 11 on.
+    Ready { id: &'a str, at: u64, stream: &'a str },
     /// The key of the next pattern that a new stream's name is compared with.
     Matching { stream: &'a str },
     /// When a subscription is due. The empty id stands for the rotation of the secrets.
@@ -155,6 +160,7 @@ impl<'a> EntryKey<'a> {
             Self::QuietLink { id, stream } => pair(Kind::QuietLink, id, stream),
             Self::Indexed { id, class, stream } => class.range_of(id).0 + stream,
             Self::NamedStreams { id, page } => pair(Kind::Index, id, &format!("{NAMED}{page:04x}")),
+            Self::Ready { id, at, stream } => pair(Kind::Index, id, &format!("{READY}{at:0TIME_DIGITS$x}{stream}")),
             Self::Matching { stream } => format!("{}{stream}", Kind::Matching.letter()),
             Self::Queued { queue, at, id } => format!("{}{at:0TIME_DIGITS$x}{id}", Kind::from(queue).letter()),
             Self::Watch { stream, id, number } => pair(Kind::Watch, stream, id) + &suffix(number),
@@ -197,6 +203,11 @@ impl<'a> EntryKey<'a> {
                     let page = u16::from_str_radix(page, 16).ok()?;
                     Some(Self::NamedStreams { id, page })
                 }
+                (id, rest) if let Some(rest) = rest.strip_prefix(READY) => {
+                    let (at, stream) = rest.split_at_checked(TIME_DIGITS)?;
+                    let at = u64::from_str_radix(at, 16).ok()?;
+                    Some(Self::Ready { id, at, stream })
+                }
                 (id, rest) => {
                     let has_letter = |class: &Class| rest.starts_with(char::from(*class as u8));
                     let class = Class::ALL.into_iter().find(has_letter)?;
@@ -216,11 +227,18 @@ impl<'a> EntryKey<'a> {
     /// The stream, if this is the key of a link or of its entry in the index.
     pub(crate) fn linked_stream(self) -> Option<&'a str> {
         match self {
-            Self::ActiveLink { stream, .. } | Self::QuietLink { stream, .. } | Self::Indexed { stream, .. } => {
-                Some(stream)
-            }
+            Self::ActiveLink { stream, .. }
+            | Self::QuietLink { stream, .. }
+            | Self::Indexed { stream, .. }
+            | Self::Ready { stream, .. } => Some(stream),
             _ => None,
         }
+    }
+
+    /// The keys of the streams that are ready at some time from `first` to `last`.
+    pub(crate) fn ready_between(id: &'a str, first: u64, last: u64) -> KeyRange {
+        let key = |at| Self::Ready { id, at, stream: "" }.encode();
+        (key(first), key(last.saturating_add(1)))
     }
 
     /// This key, and those that continue it with further fields.
@@ -264,6 +282,7 @@ mod tests {
                 "ié/1\u{1}pa/b",
             ),
             (EntryKey::NamedStreams { id, page: 26 }, "ié/1\u{1}n001a"),
+            (EntryKey::Ready { id, at, stream }, "ié/1\u{1}r00000000000000ffa/b"),
             (EntryKey::Matching { stream }, "ma/b"),
             (queued(Queue::Upkeep), "t00000000000000ffé/1"),
             (queued(Queue::Webhooks), "h00000000000000ffé/1"),

@@ -6,6 +6,7 @@
 //! | `apply` | dispatches commands, and runs the state machine of `weir_subscription` |
 //! | `stored` | loads and saves one subscription, up to version 6 |
 //! | `indexed`, `index` | the same from version 7 on, with a bounded number of links; the classes of links |
+//! | `queue` | the same for a worker subscription, with its streams by the time at which they are ready |
 //! | `turns` | which pending streams a wake names, if they are too many |
 //! | `excerpt`, `select` | loads some links of a subscription; reads of subscriptions |
 //! | `watch` | watches, patterns and change notifications, in a stream's group |
@@ -19,6 +20,7 @@ mod excerpt;
 mod index;
 mod indexed;
 pub(crate) mod key;
+mod queue;
 mod read;
 mod repair;
 mod secrets;
@@ -32,6 +34,7 @@ pub(crate) mod watch;
 
 pub(crate) use apply::apply;
 pub use key::Queue;
+pub use queue::signal_of;
 pub use read::{
     QueueEntry, Registrations, conditions, has_work, linked, load, notes, notes_for, notes_from, queued, registrations,
     secrets, watches,

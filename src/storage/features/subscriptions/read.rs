@@ -109,6 +109,7 @@ pub fn conditions(
     storage: &dyn Storage,
     from: &str,
     limit: usize,
+    now: u64,
 ) -> Result<(Vec<Condition>, Option<String>), StorageError> {
     let (first, until) = Kind::Subscription.range();
     let entries = storage.entries(from.max(&first), &until, limit)?;
@@ -116,7 +117,11 @@ pub fn conditions(
     let heads = entries
         .iter()
         .filter(|(key, _)| matches!(EntryKey::decode(key), Ok(EntryKey::Subscription { .. })));
-    let conditions = heads.map(|(_, value)| Ok(entry::decode::<Subscription>(value)?.condition()));
+    let conditions = heads.map(|(_, value)| {
+        let mut subscription: Subscription = entry::decode(value)?;
+        subscription.check_attendance(now);
+        Ok(subscription.condition())
+    });
     Ok((conditions.collect::<Result<_, StorageError>>()?, next))
 }
 
@@ -189,7 +194,7 @@ pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notifications
                 stream: stream.to_owned(),
                 seen: entry::decode(&value)?,
                 watchers: entry::decode_all(&watchers)?,
-                is_whole: false,
+                ..Notification::default()
             });
         }
     }
@@ -365,5 +370,5 @@ fn needs_notification(seen: &StreamPosition, watcher: &Watcher) -> bool {
     } else {
         watched.incarnation > seen.incarnation
     };
-    watcher.matched.is_some() || (watched.differs(seen) && !is_later)
+    watcher.matched.is_some() || (watcher.lags(seen) && !is_later)
 }

@@ -176,6 +176,7 @@ fn add_waiting(storage: &dyn Storage, excerpt: &mut Excerpt) -> Result<(), Stora
     let source = &storage;
     let resume_at = excerpt.subscription.resume_at.clone();
     for (class, first) in [
+        (Class::Failing, ""),
         (Class::Pending, resume_at.as_str()),
         (Class::Unwatched, ""),
         (Class::Deferred, ""),
@@ -185,7 +186,7 @@ fn add_waiting(storage: &dyn Storage, excerpt: &mut Excerpt) -> Result<(), Stora
             excerpt.add_class(source, class, first, Extent::PAGE)?;
         }
     }
-    Ok(())
+    excerpt.add_ready(source, u64::MAX, Extent::PAGE)
 }
 
 /// Adds links by name, up to [`MAX_TOLD`] in all.

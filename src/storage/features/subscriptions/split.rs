@@ -22,6 +22,7 @@ pub(crate) fn slot_of(key: &str) -> Result<Option<u16>, StorageError> {
         | EntryKey::ActiveLink { id, .. }
         | EntryKey::QuietLink { id, .. }
         | EntryKey::Indexed { id, .. }
+        | EntryKey::Ready { id, .. }
         | EntryKey::NamedStreams { id, .. }
         | EntryKey::Queued { id, .. } => Some(slot::of_control_path(id)),
         EntryKey::Watch { stream, .. } | EntryKey::Notification { stream } | EntryKey::Matching { stream } => {

@@ -2,7 +2,7 @@
 
 use weir_mutant::Mutant;
 use weir_protocol::{Feature, StreamName};
-use weir_subscription::{Nothing, Notification, Pattern, Response, Rules, StreamPosition, Watcher};
+use weir_subscription::{Details, Nothing, Notification, Pattern, Response, Rules, StreamPosition, Watcher};
 
 use super::key::{EntryKey, Kind};
 use super::stored::value;
@@ -17,7 +17,12 @@ pub(crate) fn done() -> Response {
     Response::Done(Nothing {})
 }
 
-fn position_of(record: &StreamRecord) -> StreamPosition {
+/// Whether the rules have the watches of worker subscriptions.
+fn keeps_watches(overlay: &Overlay<'_>) -> bool {
+    overlay.rules().of_subscriptions().is_some_and(Rules::has_workers)
+}
+
+fn position_of(overlay: &Overlay<'_>, record: &StreamRecord) -> StreamPosition {
     let base = record.base.max(record.earliest()).position();
     StreamPosition {
         incarnation: record.id,
@@ -25,6 +30,12 @@ fn position_of(record: &StreamRecord) -> StreamPosition {
         gone: false,
         base,
         history: record.history.since(base).encode(),
+        details: keeps_watches(overlay).then(|| Details {
+            created_at: record.created_at.as_millis(),
+            is_closed: record.closed,
+            is_trimmed: base > record.base.position(),
+        }),
+        replaced: None,
     }
 }
 
@@ -42,13 +53,15 @@ pub(crate) fn watch(
     let counts_as_gone = |record: &StreamRecord| !rules.watches_expired_streams() && record.is_expired(at);
     let record = record.filter(|record| record.state == State::Live && !counts_as_gone(record));
     let current = match &record {
-        Some(record) => position_of(record),
-        None => StreamPosition {
-            gone: true,
-            ..watcher.seen.clone()
-        },
+        Some(record) => position_of(overlay, record),
+        None => last_position(overlay, stream, &watcher)?,
     };
-    if watcher.seen.differs(&current) {
+    if watcher.stays && current.exists() && current.incarnation == watcher.seen.incarnation {
+        // A busy stream would otherwise have moved at every attempt.
+        if watcher.lags(&current) {
+            store_notification(overlay, &name, current.clone())?;
+        }
+    } else if watcher.seen.differs(&current) {
         return Ok(Response::Moved(current));
     }
     if rules.fences_watches()
@@ -67,24 +80,64 @@ pub(crate) fn watch(
     Ok(done())
 }
 
+/// Where a stream that is gone has ended, as far as that is known.
+fn last_position(overlay: &Overlay<'_>, stream: &str, watcher: &Watcher) -> Result<StreamPosition, StorageError> {
+    let notified = match watcher.stays {
+        true => value::<StreamPosition>(overlay, EntryKey::Notification { stream })?,
+        false => None,
+    };
+    let last = notified.filter(|notified| notified.incarnation == watcher.seen.incarnation);
+    Ok(StreamPosition {
+        gone: true,
+        ..last.unwrap_or_else(|| watcher.seen.clone())
+    })
+}
+
 /// Stores a notification after an append to a watched stream. An unwatched stream costs only a flag check.
-pub(crate) fn appended(overlay: &mut Overlay<'_>, name: &StreamName, record: &mut StreamRecord) {
+pub(crate) fn appended(
+    overlay: &mut Overlay<'_>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+) -> Result<(), StorageError> {
     if record.is_watched {
         record.is_watched = false;
-        store_notification(overlay, name, position_of(record));
+        store_notification(overlay, name, position_of(overlay, record))?;
     }
+    Ok(())
+}
+
+/// Stores a notification after a watched stream was closed.
+pub(crate) fn closed(
+    overlay: &mut Overlay<'_>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+) -> Result<(), StorageError> {
+    if keeps_watches(overlay) {
+        appended(overlay, name, record)?;
+    }
+    Ok(())
 }
 
 /// Stores a notification after a watched stream was deleted or has expired.
-pub(crate) fn gone(overlay: &mut Overlay<'_>, name: &StreamName, record: &mut StreamRecord) {
-    if record.is_watched {
-        record.is_watched = false;
+pub(crate) fn gone(
+    overlay: &mut Overlay<'_>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+) -> Result<(), StorageError> {
+    let mut is_watched = std::mem::take(&mut record.is_watched);
+    if !is_watched && keeps_watches(overlay) && record.state == State::Live {
+        // While a notification is on its way, the record has no flag for the watches that stay.
+        let notified = value::<StreamPosition>(overlay, EntryKey::Notification { stream: name.as_str() })?;
+        is_watched = notified.is_some_and(|notified| notified.incarnation == record.id);
+    }
+    if is_watched {
         let gone = StreamPosition {
             gone: true,
-            ..position_of(record)
+            ..position_of(overlay, record)
         };
-        store_notification(overlay, name, gone);
+        store_notification(overlay, name, gone)?;
     }
+    Ok(())
 }
 
 /// Stores a notification for a new stream, if a pattern matches it or a subscription waits for it.
@@ -96,14 +149,49 @@ pub(crate) fn created(overlay: &mut Overlay<'_>, name: &StreamName, record: &Str
     let has_watch = !overlay.entries(&from, &until, 1)?.is_empty();
     let is_awaited = match_patterns(overlay, name.as_str(), "")? || has_watch;
     if is_awaited {
-        store_notification(overlay, name, position_of(record));
+        store_notification(overlay, name, position_of(overlay, record))?;
     }
     Ok(())
 }
 
-fn store_notification(overlay: &mut Overlay<'_>, name: &StreamName, seen: StreamPosition) {
-    let stream = name.as_str();
-    overlay.put_entry(EntryKey::Notification { stream }.encode(), entry::encode(&seen));
+fn store_notification(
+    overlay: &mut Overlay<'_>,
+    name: &StreamName,
+    mut seen: StreamPosition,
+) -> Result<(), StorageError> {
+    let key = EntryKey::Notification { stream: name.as_str() };
+    if keeps_watches(overlay)
+        && let Some(undelivered) = value::<StreamPosition>(overlay, key)?
+    {
+        seen.replaced = if undelivered.incarnation == seen.incarnation {
+            undelivered.replaced
+        } else {
+            Some(Box::new(undelivered.alone()))
+        };
+    }
+    overlay.put_entry(key.encode(), entry::encode(&seen));
+    Ok(())
+}
+
+/// After a notification was removed, makes the stream's next change fire the watches that have stayed.
+fn watch_again(overlay: &mut Overlay<'_>, stream: &str, notified: &StreamPosition) -> Result<(), StorageError> {
+    let (from, until) = Kind::Watch.range_of(stream);
+    if !keeps_watches(overlay) || overlay.entries(&from, &until, 1)?.is_empty() {
+        return Ok(());
+    }
+    let name = StreamName::new(stream).map_err(|error| StorageError::Damaged(error.to_string()))?;
+    let is_same = |record: &StreamRecord| record.state == State::Live && record.id == notified.incarnation;
+    let Some(mut record) = overlay.load(&name)?.filter(is_same) else {
+        return Ok(());
+    };
+    let current = position_of(overlay, &record);
+    if current.tail != notified.tail || current.is_closed() != notified.is_closed() {
+        store_notification(overlay, &name, current)?;
+    } else if !record.is_watched {
+        record.is_watched = true;
+        overlay.put_stream(&name, record);
+    }
+    Ok(())
 }
 
 /// Removes the watches that were notified. Removes the notification after the last of them, unless the stream has
@@ -122,13 +210,7 @@ pub(crate) fn settle(overlay: &mut Overlay<'_>, notification: &Notification) -> 
         if is_outdated && !watcher.seen.exists() && watcher.seen != notification.seen {
             continue;
         }
-        let id = &watcher.id;
-        for number in [None, Some(watcher.number)] {
-            // The watch may have been set again in the meantime.
-            remove_if(overlay, EntryKey::Watch { stream, id, number }, |existing: Watcher| {
-                existing == *watcher
-            })?;
-        }
+        settle_watch(overlay, notification, watcher)?;
     }
     let Some(stored) = stored else {
         return Ok(done());
@@ -141,8 +223,32 @@ pub(crate) fn settle(overlay: &mut Overlay<'_>, notification: &Notification) -> 
         overlay.put_entry(key, entry::encode(&stored));
     } else if notification.is_whole && stored == notification.seen {
         overlay.put_entry(key, None);
+        watch_again(overlay, stream, &stored)?;
     }
     Ok(done())
+}
+
+/// Removes a watch that was notified, or moves it on if its subscription keeps it.
+fn settle_watch(overlay: &mut Overlay<'_>, notification: &Notification, watcher: &Watcher) -> Result<(), StorageError> {
+    let (stream, id) = (&notification.stream, &watcher.id);
+    let is_kept = keeps_watches(overlay) && notification.kept.contains(&watcher.number);
+    for number in [None, Some(watcher.number)] {
+        let key = EntryKey::Watch { stream, id, number };
+        // The watch may have been set again in the meantime. One that stays has moved on without its subscription's knowledge.
+        let is_meant = |existing: &Watcher| {
+            existing == watcher || (existing.stays && !is_kept && existing.seen.incarnation == watcher.seen.incarnation)
+        };
+        if let Some(existing) = value(overlay, key)?.filter(is_meant) {
+            let kept = is_kept.then(|| Watcher {
+                seen: notification.seen.alone(),
+                matched: None,
+                stays: true,
+                ..existing
+            });
+            overlay.put_entry(key.encode(), kept.as_ref().and_then(entry::encode));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn fences_watches(overlay: &Overlay<'_>) -> bool {
@@ -232,7 +338,7 @@ fn match_patterns(overlay: &mut Overlay<'_>, stream: &str, first: &str) -> Resul
                 matched: Some(pattern.pattern),
                 id: pattern.id,
                 number: pattern.number,
-                seen: StreamPosition::default(),
+                ..Watcher::default()
             };
             put_watch(overlay, stream, &watcher)?;
         }
