@@ -50,7 +50,7 @@ fn non_empty_prefix(text: &str) -> Result<Prefix, String> {
 pub(crate) async fn run(client: &ApiClient, args: &DeleteArgs) -> Result<(), ClientError> {
     if let Some(name) = &args.name {
         let response = client.send(client.stream(Method::DELETE, name)).await?;
-        response.confirm_delete()?;
+        response.confirm_no_content()?;
         report(name, args.json)?;
     } else if let Some(prefix) = &args.prefix {
         let names = stream_name::select(prefix, list::names(client, &prefix.value).await?)?;
@@ -88,7 +88,7 @@ async fn delete_all(client: &ApiClient, names: &[StreamName], json: bool) -> Res
     let delete = async |name| {
         let request = || client.stream(Method::DELETE, name);
         let response = retry::send(client, retry::READ_RETRY_TIME, request).await;
-        (name, response.and_then(|response| response.confirm_delete()))
+        (name, response.and_then(|response| response.confirm_no_content()))
     };
     let mut results = stream::iter(names).map(delete).buffered(CONCURRENT_DELETES);
     let mut left = names.len();

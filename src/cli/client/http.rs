@@ -239,6 +239,11 @@ impl ApiClient {
         self.http.request(method, url)
     }
 
+    /// A bulk request.
+    pub(crate) fn bulk(&self) -> RequestBuilder {
+        self.http.post(self.resource("/v1/bulk"))
+    }
+
     /// A request for a page of a list.
     pub(crate) fn list(&self, path: &str, query: &[(&str, &str)]) -> RequestBuilder {
         let mut url = self.resource(path);
@@ -388,11 +393,11 @@ impl FullResponse {
         }
     }
 
-    /// Checks that this acknowledges a DELETE.
+    /// Checks that this acknowledges a request that has no result, such as a DELETE.
     ///
     /// # Errors
     /// When it is another success, such as a web server's page at a wrong URL.
-    pub(crate) fn confirm_delete(&self) -> Result<(), ClientError> {
+    pub(crate) fn confirm_no_content(&self) -> Result<(), ClientError> {
         match self.status {
             StatusCode::NO_CONTENT => Ok(()),
             _ => Err(ClientError::NoStreamServer("acknowledgement (status 204)")),

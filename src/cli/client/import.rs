@@ -121,7 +121,7 @@ impl Import<'_> {
 async fn cancel(client: &ApiClient, name: &StreamName, id: &str) -> bool {
     let request = client.import(Method::DELETE, name).header(headers::WEIR_IMPORT_ID, id);
     let response = client.send(request.timeout(CANCEL_TIMEOUT)).await;
-    response.is_ok_and(|response| response.confirm_delete().is_ok())
+    response.is_ok_and(|response| response.confirm_no_content().is_ok())
 }
 
 fn offset_at(position: u64) -> String {

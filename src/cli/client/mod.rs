@@ -54,7 +54,7 @@ pub(crate) use error::ClientError;
 pub(crate) use http::{ApiClient, FullResponse, in_incarnation, server_address, without_login};
 pub(crate) use import::{Import, ImportError, Part};
 pub(crate) use list::{Listing, each_page, names_within as stream_names, print_lines};
-pub(crate) use output::{page as print_page, print_stderr, report};
+pub(crate) use output::{json_lines, print_stderr, report};
 pub(crate) use pages::Pages;
 pub(crate) use retry::{delays, retry, send as send_with_retries};
 pub(crate) use stream_name::{

@@ -18,9 +18,23 @@ pub(super) fn condition(subscription: &Subscription) -> &str {
     }
 }
 
-/// The pending bytes of the streams that are listed.
-pub(super) fn pending_bytes(subscription: &Subscription) -> u64 {
-    subscription.streams.iter().filter_map(|link| link.pending_bytes).sum()
+/// Names a stream that fails, with its error.
+pub(super) fn stream_failure(subscription: &Subscription) -> Option<String> {
+    let mut links = subscription.streams.iter();
+    let (link, failure) = links.find_map(|link| Some((link, link.failure.as_ref()?)))?;
+    let others = subscription.failing_streams.unwrap_or(1).saturating_sub(1);
+    let others = (others > 0).then(|| format!(" and {others} more"));
+    Some(format!(
+        "{}{}: {}",
+        shown(&link.path),
+        others.unwrap_or_default(),
+        failure.error
+    ))
+}
+
+/// How many streams are linked. Other servers give no total.
+pub(super) fn linked_streams(subscription: &Subscription) -> usize {
+    subscription.linked_streams.max(subscription.streams.len())
 }
 
 /// The webhook's last response, and its time.
@@ -98,4 +112,10 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<(Value, T), Clie
 /// Fetches a subscription.
 pub(super) async fn get(client: &ApiClient, id: &str) -> Result<(Value, Subscription), ClientError> {
     request_json(client, client.subscription(Method::GET, &[id])).await
+}
+
+/// Fetches a subscription as the clients of its root see it.
+pub(super) async fn get_in_root(client: &ApiClient, id: &str) -> Result<Subscription, ClientError> {
+    let request = client.subscription_in_root(Method::GET, id, None);
+    Ok(request_json(client, request).await?.1)
 }

@@ -18,12 +18,11 @@ use crate::format::shell_quote;
 
 /// Create a subscription, or confirm that it exists as described.
 ///
-/// A subscription wakes a worker when its streams have new messages. It either calls a webhook, or appends an event to
-/// a wake stream, which `claim` and `tail` need. Existing streams are read from their tail, and streams that are
-/// created later from their beginning.
+/// With only a pattern, this creates a worker subscription, which begins with the messages that exist. The protocol's
+/// types call a webhook or append an event to a wake stream, and skip the messages that exist.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("source").args(["pattern", "streams"]).multiple(true).required(true))]
-#[command(group = clap::ArgGroup::new("target").args(["webhook", "wake_stream"]).required(true))]
+#[command(group = clap::ArgGroup::new("target").args(["webhook", "wake_stream"]))]
 pub(super) struct CreateArgs {
     /// The subscription's id; with ROOT//ID, the subscription and all its stream names are below that root
     id: String,
@@ -32,17 +31,20 @@ pub(super) struct CreateArgs {
     #[arg(long, value_name = "GLOB")]
     pattern: Option<String>,
     /// Link this stream, which need not exist yet; may be repeated
-    #[arg(long = "stream", value_name = "NAME", value_parser = existing_stream)]
+    #[arg(long = "stream", requires = "target", value_name = "NAME", value_parser = existing_stream)]
     streams: Vec<StreamArg>,
     /// The URL to which the server posts wakes
     #[arg(long, value_name = "URL")]
     webhook: Option<Redacted<String>>,
     /// Send the headers in this file with each webhook, one `Name: value` per line
-    #[arg(long, value_name = "PATH", conflicts_with = "wake_stream", value_parser = headers_file)]
+    #[arg(long, value_name = "PATH", requires = "webhook", conflicts_with = "wake_stream", value_parser = headers_file)]
     headers_file: Option<Headers>,
     /// List only the streams with pending data in each wake, instead of all linked streams
-    #[arg(long)]
+    #[arg(long, requires = "target")]
     pending_only: bool,
+    /// Where the streams that exist begin
+    #[arg(long, value_parser = ["beginning", "now"])]
+    start: Option<String>,
     /// The stream in which the server announces wakes
     #[arg(long, value_name = "NAME", value_parser = existing_stream)]
     wake_stream: Option<StreamArg>,
@@ -59,8 +61,14 @@ pub(super) struct CreateArgs {
 
 impl CreateArgs {
     fn body(&self) -> SubscriptionRequest {
+        let kind = match (&self.webhook, &self.wake_stream) {
+            (Some(_), _) => "webhook",
+            (None, Some(_)) => "pull-wake",
+            (None, None) => "worker",
+        };
         SubscriptionRequest {
-            kind: if self.webhook.is_some() { "webhook" } else { "pull-wake" }.to_owned(),
+            kind: kind.to_owned(),
+            start: self.start.clone(),
             pattern: self.pattern.clone(),
             streams: self.streams.iter().map(|stream| stream.to_url_path()).collect(),
             webhook: self.webhook.as_ref().map(|url| WebhookRequest {
@@ -97,7 +105,7 @@ pub(super) async fn run(client: &ApiClient, args: &CreateArgs) -> Result<(), Cli
         StatusCode::CREATED => "created",
         _ => "exists",
     };
-    let streams = subscription.streams.len();
+    let streams = api::linked_streams(&subscription);
     let text = format!("{}: {verb}, {}, linked streams: {streams}", args.id, subscription.kind);
     report(args.json, &value, &text)?;
     for warning in &subscription.warnings {

@@ -50,13 +50,14 @@ fn row(subscription: &Subscription) -> [String; 5] {
         .suspended
         .clone()
         .or_else(|| api::delivery_failure(subscription))
+        .or_else(|| api::stream_failure(subscription))
         .or(last_response);
     let remark = remark.map(|remark| format!(": {remark}"));
     [
         api::condition(subscription).to_owned(),
         subscription.kind.clone(),
-        subscription.streams.len().to_string(),
-        size(api::pending_bytes(subscription)),
+        api::linked_streams(subscription).to_string(),
+        size(subscription.pending_bytes),
         format!("{}{}", subscription.id, remark.unwrap_or_default()),
     ]
     .map(|cell| text::shown(&cell).into_owned())

@@ -7,15 +7,19 @@
 //! | `list`, `show` | inspecting subscriptions |
 //! | `claim` | `claim`, and acknowledging |
 //! | `rotate_key` | replacing the key that signs webhooks |
-//! | `tail` | following the streams of a subscription from wake to wake |
+//! | `failing` | `retry` and `skip` |
+//! | `tail`, `tail_queue`, `tail_wakes` | `tail`; its workers for worker and pull-wake subscriptions |
 
 mod api;
 mod claim;
 mod create;
+mod failing;
 mod list;
 mod rotate_key;
 mod show;
 mod tail;
+mod tail_queue;
+mod tail_wakes;
 mod update;
 
 use clap::{Args, Subcommand};
@@ -36,12 +40,14 @@ pub(crate) struct SubscriptionArgs {
 #[derive(Debug, Subcommand)]
 enum Operation {
     List(list::ListArgs),
-    /// Show a subscription: its streams, its wake, and its webhook's last response
+    /// Show a subscription: its streams, their failures, and its webhook's last response
     Show(IdArgs),
     Create(create::CreateArgs),
     Update(update::UpdateArgs),
-    /// Delete a subscription; its streams stay
+    /// Delete a subscription; its streams stay, and a running worker creates it again and starts over
     Delete(IdArgs),
+    Retry(failing::RetryArgs),
+    Skip(failing::SkipArgs),
     Claim(claim::ClaimArgs),
     Tail(tail::TailArgs),
     RotateKey(rotate_key::RotateKeyArgs),
@@ -66,6 +72,8 @@ impl SubscriptionArgs {
             Operation::Create(args) => create::run(&client, args).await,
             Operation::Update(args) => update::run(&client, args).await,
             Operation::Delete(args) => delete(&client, args).await,
+            Operation::Retry(args) => failing::retry(&client, args).await,
+            Operation::Skip(args) => failing::skip(&client, args).await,
             Operation::Claim(args) => claim::run(&client, args).await,
             Operation::Tail(args) => tail::run(&client, args).await,
             Operation::RotateKey(args) => rotate_key::run(&self.server, args).await,
@@ -78,7 +86,7 @@ async fn delete(client: &ApiClient, args: &IdArgs) -> Result<(), ClientError> {
     // Deleting a missing subscription succeeds, so check first to report a mistyped id.
     client.send(client.subscription(Method::GET, &[id])).await?;
     let response = client.send(client.subscription(Method::DELETE, &[id])).await?;
-    response.confirm_delete()?;
+    response.confirm_no_content()?;
     report(
         args.json,
         &json!({"id": id, "deleted": true}),

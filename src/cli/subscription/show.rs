@@ -17,9 +17,8 @@ pub(super) async fn run(client: &ApiClient, id: &str, json: bool) -> Result<(), 
 
 fn describe(subscription: &Subscription) -> String {
     let destination = match (&subscription.webhook, &subscription.wake_stream) {
-        (Some(webhook), _) => format!("posted to {}", Redacted::new(&webhook.url)),
-        (None, Some(stream)) => format!("announced in {}", shown(stream)),
-        (None, None) => String::new(),
+        (Some(webhook), _) => Some(format!("posted to {}", Redacted::new(&webhook.url))),
+        (None, stream) => stream.as_ref().map(|stream| format!("announced in {}", shown(stream))),
     };
     let wake = subscription.wake.as_ref().map(|wake| {
         let holder = wake.holder.as_ref().map(|holder| format!(", held by {holder}"));
@@ -27,15 +26,11 @@ fn describe(subscription: &Subscription) -> String {
         let cause = shown(&wake.stream);
         format!("{number}, caused by {cause}{}", holder.unwrap_or_default())
     });
-    let pending = subscription
-        .streams
-        .iter()
-        .filter(|stream| stream.pending_bytes.is_some_and(|bytes| bytes > 0));
     let behind = format!(
         "{} in {} of {}",
-        size(api::pending_bytes(subscription)),
-        pending.count(),
-        count(subscription.streams.len() as u64, "stream")
+        size(subscription.pending_bytes),
+        subscription.pending_streams,
+        count(api::linked_streams(subscription) as u64, "stream")
     );
     let left_out = "some streams that match the pattern, because there are too many";
     let lease = Duration::from_millis(subscription.lease_ttl_ms);
@@ -51,14 +46,15 @@ fn describe(subscription: &Subscription) -> String {
     };
     let missed = |streams| {
         format!(
-            "{} expired or deleted with unacknowledged messages",
+            "{} lost messages before they were acknowledged",
             count(streams, "stream")
         )
     };
     let fields = [
         ("id", Some(subscription.id.clone())),
         ("description", subscription.description.clone()),
-        ("wakes are", Some(destination)),
+        ("type", Some(subscription.kind.clone())),
+        ("wakes are", destination),
         ("headers", headers.map(|names| names.join(", "))),
         ("wakes name", wake_contents),
         ("pattern", subscription.pattern.clone()),
@@ -71,6 +67,13 @@ fn describe(subscription: &Subscription) -> String {
         ("last response", api::last_response(subscription)),
         ("wake", wake),
         ("behind", Some(behind)),
+        (
+            "failing",
+            subscription
+                .failing_streams
+                .filter(|streams| *streams > 0)
+                .map(|streams| count(streams, "stream")),
+        ),
         ("missed", subscription.missed_streams.map(missed)),
         ("left out", subscription.streams_left_out.then(|| left_out.to_owned())),
     ];
@@ -83,7 +86,27 @@ fn describe(subscription: &Subscription) -> String {
         text += "\n\n";
         text += &table(["STREAM", "LINK", "ACKNOWLEDGED", "TAIL", "BEHIND"], &rows);
     }
+    // They come last, so that they stay in view after a long list.
+    let failing = Vec::from_iter(subscription.streams.iter().filter_map(failure_row));
+    if !failing.is_empty() {
+        text += "\n\n";
+        text += &table(
+            ["FAILING", "AFTER OFFSET", "ATTEMPTS", "NEXT ATTEMPT", "ERROR"],
+            &failing,
+        );
+    }
     text
+}
+
+fn failure_row(link: &Link) -> Option<[String; 5]> {
+    let failure = link.failure.as_ref()?;
+    Some([
+        shown(&link.path),
+        link.acked_offset.clone(),
+        failure.attempts.to_string(),
+        failure.next_attempt_at.clone().unwrap_or_else(|| "running".to_owned()),
+        text::shown(&failure.error).into_owned(),
+    ])
 }
 
 fn row(link: &Link) -> [String; 5] {
