@@ -34,7 +34,7 @@ impl Subscription {
     /// be, since wakes may follow each other indefinitely.
     fn needs_watch(&self, link: &Linked) -> bool {
         if self.config.is_worker {
-            return !link.watched && !link.seen.gone;
+            return link.lacks_watch();
         }
         !link.watched && (self.wake.is_none() || (self.watches_during_wakes && link.is_idle()))
     }

@@ -10,12 +10,15 @@ use crate::watch::StreamPosition;
 /// What a worker subscription keeps for all its streams. Times are in milliseconds of the steady clock.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Queue {
-    /// The earliest [`Work::ready_at`]. The store maintains this and the next field.
+    /// The earliest [`Work::ready_at`]. The store maintains this and the next two fields.
     #[prost(uint64, optional, tag = "1")]
     pub ready_at: Option<u64>,
     /// How many streams have an error.
     #[prost(uint64, tag = "2")]
     pub failing_streams: u64,
+    /// How many streams have no watch yet, and so may have messages that the subscription does not know of.
+    #[prost(uint64, tag = "6")]
+    pub unwatched_streams: u64,
     /// When a worker has last taken a stream, or has reported on one.
     #[prost(uint64, tag = "3")]
     pub active_at: u64,
@@ -150,6 +153,12 @@ impl Linked {
         self.work.as_ref().is_some_and(|work| work.error.is_some())
     }
 
+    /// Whether a worker subscription has yet to set the stream's watch.
+    #[must_use]
+    pub fn lacks_watch(&self) -> bool {
+        !self.watched && !self.seen.gone
+    }
+
     /// The stream's lease, if it has this epoch.
     #[must_use]
     pub fn lease_of(&self, epoch: u64) -> Option<&Lease> {
@@ -170,6 +179,12 @@ impl Linked {
 }
 
 impl Subscription {
+    /// Whether a worker subscription has linked and watched all streams that match, so that it is notified of every change.
+    #[must_use]
+    pub fn watches_all(&self) -> bool {
+        self.match_at.is_none() && self.queue.is_some_and(|queue| queue.unwatched_streams == 0)
+    }
+
     /// Determines [`Queue::is_unattended`] for this time of the steady clock.
     pub fn check_attendance(&mut self, now: u64) {
         if let Some(queue) = &mut self.queue {

@@ -168,7 +168,7 @@ pub struct Wake {
     /// Whether its worker has moved a cursor. From cluster version 4 on.
     #[prost(bool, tag = "8")]
     pub has_progress: bool,
-    /// Whether data has arrived that the running attempt to deliver it may not name. This and the next field need version 11.
+    /// Whether data has arrived that its worker, or the running attempt to deliver it, may not know of. This and the next field need version 11.
     #[prost(bool, tag = "9")]
     pub has_news: bool,
     /// When its pending streams are watched, if no worker has claimed it by then. Their next message then announces it again.

@@ -9,7 +9,7 @@ use weir_storage::features::subscriptions::Selection;
 use weir_subscription::api::Patience;
 use weir_subscription::{
     Action, Code, FailingStream, Linked, MAX_WAKE_STREAMS, Names, Progress, Refusal, Report, Response, Skip,
-    StreamPosition, StreamPositions, Subscription, SubscriptionFailure, Take,
+    StreamPosition, StreamPositions, Subscription, SubscriptionFailure, Take, Watching,
 };
 
 use super::Service;
@@ -62,8 +62,22 @@ impl Service {
 
     /// As [`Self::take`] without patience, but sees every append that was acknowledged before.
     pub(super) async fn take_now(&self, id: &str, take: Take) -> Result<Subscription, SubscriptionFailure> {
-        if !self.has_ready_streams(&self.load_queue(id, Selection::Head).await?)? {
-            self.catch_up(id).await?;
+        let head = self.load_queue(id, Selection::Head).await?;
+        if !self.has_ready_streams(&head)? {
+            if !head.watches_all() {
+                return Ok(head);
+            }
+            // A notification that is on its way says nothing of later appends.
+            let changed = self.catch_up(id).await?;
+            let moved = self.positions(changed, None, Policy::Required).await?;
+            if !moved.streams.is_empty() {
+                let watching = Watching {
+                    number: head.number,
+                    set: StreamPositions::default(),
+                    moved,
+                };
+                self.command(id, Action::Watching(watching)).await?;
+            }
         }
         self.take(id, take, Box::pin(std::future::ready(()))).await
     }

@@ -48,8 +48,8 @@ impl Service {
     }
 
     /// Delivers one subscription's outstanding notifications from all groups, so that a claim sees every acknowledged
-    /// append.
-    pub(super) async fn catch_up(&self, id: &str) -> Result<(), SubscriptionFailure> {
+    /// append. Returns their streams.
+    pub(super) async fn catch_up(&self, id: &str) -> Result<Vec<String>, SubscriptionFailure> {
         let read = |group: Arc<Group>| async move {
             Ok::<_, weir_protocol::Fault>((ops::notifications_for(&self.client, &group, id).await?, group))
         };
@@ -59,14 +59,16 @@ impl Service {
                 try_join_all(groups.into_iter().map(read))
             });
         let deliveries = reads.await?.into_iter().map(|(outstanding, group)| async move {
+            let mut streams = Vec::new();
             for notification in outstanding.unwrap_or_default().notes {
                 for watcher in &notification.watchers {
                     self.notify(&group, &notification, watcher).await?;
                 }
+                streams.push(notification.stream);
             }
-            Ok::<(), SubscriptionFailure>(())
+            Ok::<_, SubscriptionFailure>(streams)
         });
-        try_join_all(Vec::from_iter(deliveries)).await.map(drop)
+        Ok(try_join_all(Vec::from_iter(deliveries)).await?.concat())
     }
 
     /// Notifies the watchers, and removes the watches of those that were reached. Returns whether all were.

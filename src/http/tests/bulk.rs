@@ -16,7 +16,7 @@ use weir_http::{Logins, Settings};
 use weir_protocol::{ContentType, Create, Fault, Lifetime, Payload, StreamName};
 
 use crate::logins::{bearer, guarded, policy};
-use crate::support::{Answer, Front, fed};
+use crate::support::{Answer, Front, fed, offset};
 
 const BULK: &str = "/v1/bulk";
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -324,4 +324,59 @@ async fn items_are_measured_as_appends() {
     }
     counts.sort();
     assert_eq!(counts, ["append 204: 2", "append 404: 1", "bulk 200: 1"]);
+}
+
+fn lines(answer: &Answer) -> Vec<Value> {
+    let mut lines: Vec<Value> = answer
+        .text()
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
+    lines.sort_by_key(|line| line["item"].as_u64());
+    lines
+}
+
+#[tokio::test]
+async fn reads_return_whole_messages_with_their_offsets() {
+    let front = Front::new();
+    front.create("json", "application/json", "[{\"a\":\n1},[2]]").await;
+    front.create("text", "text/plain", "é\n").await;
+    front.create("bytes", "application/octet-stream", "abc").await;
+    let get = |stream: &str| json!({"stream": stream, "method": "GET"});
+    let from = |offset: &str| json!({"stream": "json", "method": "GET", "offset": offset, "max_bytes": 1});
+    let items = [
+        get("json"),
+        get("text"),
+        get("bytes"),
+        get("missing"),
+        from("-1"),
+        from(&offset(9)),
+        from("x"),
+    ];
+    let lines = lines(&send(&front, json!(items)).await);
+    assert_eq!(lines[0]["json"], json!([{"a": 1}, [2]]));
+    assert_eq!(lines[0]["offsets"], json!([offset(9), offset(13)]));
+    assert_eq!(
+        (&lines[1]["text"], &lines[2]["base64"]),
+        (&json!(["é\n"]), &json!(["YWJj"]))
+    );
+    assert_eq!((&lines[3]["status"], &lines[6]["status"]), (&json!(404), &json!(400)));
+    assert_eq!(lines[4]["headers"]["stream-next-offset"], offset(9));
+    assert_eq!(lines[4]["headers"]["stream-up-to-date"], Value::Null);
+    assert_eq!(lines[5]["json"], json!([[2]]));
+    for item in [json!({"stream": "json", "offset": "-1"}), from("-1&live=sse")] {
+        send(&front, json!([item])).await.is_problem(400, "invalid-bulk");
+    }
+}
+
+#[tokio::test]
+async fn reads_need_the_permission_of_single_reads() {
+    let mut front = with_streams(Front::new(), &["mine", "other"]).await;
+    front.front_end = front.front_end.with_logins(Logins {
+        policies: watch::channel(Arc::new(policy(&["read:mine"]))).1,
+        limiter: Limiter::new(Limits::default()),
+    });
+    let get = |stream: &str| json!({"stream": stream, "method": "GET"});
+    let answer = send(&front, json!([get("mine"), get("other"), text("mine", "a")])).await;
+    assert_eq!(statuses(answer.text().as_bytes()), [(0, 200), (1, 403), (2, 403)]);
 }

@@ -17,6 +17,7 @@
 //! | `subscriptions` | what stores keep for subscriptions |
 //! | `lost_wakes` | delayed and reordered notifications, and the repair after an upgrade |
 //! | `many_links` | what commands of a subscription with many links cost |
+//! | `worker_subscriptions` | leases, failures and the ends of streams in a worker subscription |
 //! | `indexed_links` | subscriptions with more links than one command reads |
 //! | `subscription_rules` | random histories of subscriptions, by the rules of each version |
 //! | `keeping` | persistence, and concurrent readers |
@@ -73,6 +74,7 @@ mod tier;
 mod tier_loss;
 mod trims;
 mod versions;
+mod worker_subscriptions;
 mod writer_timeouts;
 
 /// Runs each of the named functions once per backend, with an empty store.

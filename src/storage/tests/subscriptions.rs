@@ -26,7 +26,7 @@ crate::suite! {
     get_sees_link_while_becoming_quiet,
 }
 
-fn run(store: &Store, key: &str, action: Action) -> Result<Response, Refusal> {
+pub(crate) fn run(store: &Store, key: &str, action: Action) -> Result<Response, Refusal> {
     let command = Command {
         key: key.to_owned(),
         draw: 7,
@@ -48,7 +48,7 @@ fn watcher(id: &str, seen: StreamPosition) -> Action {
         id: id.to_owned(),
         number: 7,
         seen,
-        matched: None,
+        ..Watcher::default()
     })
 }
 

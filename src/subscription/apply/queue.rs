@@ -87,7 +87,8 @@ impl Subscription {
         let mut lost = Vec::new();
         for progress in report.streams {
             let link = self.links.get(&progress.stream);
-            if link.and_then(|link| link.lease_of(progress.epoch)).is_some() {
+            let is_held = link.and_then(|link| link.lease_of(progress.epoch)).is_some();
+            if is_held || weir_mutant::is(weir_mutant::Mutant::HearAnyWorker) {
                 self.queue_mut().active_at = context.now;
                 self.record_progress(progress, context);
             } else {

@@ -77,8 +77,12 @@ impl Subscription {
 
     /// Ends the wake and begins the next one, if there is more to do.
     pub(super) fn next_wake(&mut self, context: &Context) {
+        let has_news = self.wake.as_ref().is_some_and(|wake| wake.has_news);
         self.end_wake();
         self.wake(None, context);
+        if let Some(wake) = self.wake.as_mut().filter(|_| has_news) {
+            wake.deliver_at = Some(context.now);
+        }
     }
 
     /// Revises an unclaimed wake after a stream was deleted. Otherwise the wake would name unreadable data, be
@@ -119,12 +123,11 @@ impl Subscription {
 
     /// Keeps new data from waiting for the delay that other data has caused. Attempts still stay a second apart.
     pub(super) fn hasten_wake(&mut self, context: &Context) {
-        let wake = self.wake.as_mut().filter(|wake| wake.lease_until.is_none());
-        let Some(wake) = wake.filter(|_| context.rules.hastens_wakes()) else {
+        let Some(wake) = self.wake.as_mut().filter(|_| context.rules.hastens_wakes()) else {
             return;
         };
         let Some(deliver_at) = wake.deliver_at.filter(|at| *at > context.now) else {
-            // An attempt may be running.
+            // An attempt may be running, or a worker has the wake.
             wake.has_news = true;
             return;
         };

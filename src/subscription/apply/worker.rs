@@ -34,6 +34,7 @@ impl Subscription {
         wake.lease_until = Some(lease_until);
         wake.deliver_at = None;
         wake.watch_at = None;
+        wake.has_news = false;
         Ok(Response::Subscription(Box::new(self.clone())))
     }
 

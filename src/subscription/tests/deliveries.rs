@@ -199,3 +199,58 @@ fn confirmation_after_delete_creates_nothing() {
         .unwrap_err();
     assert_eq!((refused.code, world.subscription), (Code::Unavailable, None));
 }
+
+fn delay(world: &World) -> u64 {
+    world.state().deliver_at().unwrap() - world.now
+}
+
+#[test]
+fn news_does_not_wait_for_the_delay_of_a_stream_without_progress() {
+    for arrives_during_wake in [false, true] {
+        let mut world = awake(pull(&["bad", "good"]), &["bad"]);
+        let fence = world.claim("w").unwrap();
+        if !arrives_during_wake {
+            world.acknowledge(&fence, &[], true).unwrap();
+            assert_eq!(delay(&world), 1000);
+        }
+        world.append("good", 5);
+        world.settle();
+        if arrives_during_wake {
+            world.acknowledge(&fence, &[], true).unwrap();
+        }
+        assert_eq!(delay(&world), 0);
+    }
+}
+
+#[test]
+fn failing_receiver_gets_news_within_a_second() {
+    let mut world = awake(webhook(&["bad", "good"]), &["bad"]);
+    for _ in 0..6 {
+        world.now += delay(&world);
+        respond(&mut world, 500);
+    }
+    assert!(delay(&world) > 20_000);
+    world.append("good", 5);
+    world.settle();
+    assert_eq!(delay(&world), 1000);
+    assert_eq!(world.state().links["good"].sent, Some(5));
+}
+
+#[test]
+fn unclaimed_wake_is_announced_again_after_news_in_its_stream() {
+    let mut world = awake(pull(&["a"]), &["a"]);
+    for _ in 0..6 {
+        world.now += delay(&world);
+        respond(&mut world, 200);
+    }
+    world.now += 1000;
+    assert!(world.state().duties(world.now).watches_pending && delay(&world) > 20_000);
+    world.append("a", 5);
+    let watching = weir_subscription::Watching {
+        number: world.state().number,
+        set: std::iter::empty().collect(),
+        moved: world.looked(),
+    };
+    world.run(Action::Watching(watching)).unwrap();
+    assert_eq!(delay(&world), 1000);
+}

@@ -383,3 +383,85 @@ fn errors_have_messages_and_exit_codes() {
     let other = ["create", "s", "--pattern", "**", "--wake-stream", "later"];
     run(&server, &other).refused(5);
 }
+
+#[test]
+fn tail_of_a_worker_subscription_begins_at_the_beginning_and_says_how_streams_end() {
+    let server = start();
+    write(&server, "in/1", "before\n");
+    let mut tail = Running::start(command(&server, &["tail", "s", "--pattern", "in/*"]));
+    assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "before");
+    server.stream(&["close", "in/1"]).ok();
+    tail.until_it_says("in/1 is closed");
+    server.stream(&["delete", "in/1"]).ok();
+    tail.until_it_says("in/1 was deleted");
+    tail.signal(Signal::TERM);
+    assert_eq!(tail.wait(), 0);
+
+    write(&server, "in/2", "missed\n");
+    server.stream(&["delete", "in/2"]).ok();
+    write(&server, "in/3", "later\n");
+    let done = run(&server, &["tail", "s", "--until-idle"]);
+    assert!(
+        done.err.contains("messages of in/2 were trimmed or deleted"),
+        "{}",
+        done.err
+    );
+    assert_eq!(done.ok(), "later\n");
+    let other_pattern = run(&server, &["tail", "s", "--pattern", "out/*"]).refused(1);
+    assert!(other_pattern.contains("another pattern"), "{other_pattern}");
+}
+
+#[test]
+fn failing_stream_is_shown_and_its_message_can_be_skipped() {
+    let server = start();
+    write(&server, "in/1", "poison\n");
+    write(&server, "in/1", "good\n");
+    run(&server, &["create", "s", "--pattern", "in/*"]).ok();
+    assert!(
+        run(&server, &["skip", "s", "in/1"])
+            .refused(5)
+            .contains("is not failing")
+    );
+    let post = |operation: &str, body: Value| -> Value {
+        let path = format!("__ds/subscriptions/s/{operation}");
+        serde_json::from_reader(server.send("POST", &path, &[], &body.to_string())).unwrap()
+    };
+    let epoch = &post("take", serde_json::json!({"worker": "w"}))["streams"][0]["epoch"];
+    let report = |offset: &str| serde_json::json!({"streams": [{"path": "in/1", "epoch": epoch, "offset": offset, "error": "no amount"}]});
+    let beyond_tail = post("report", report("0000000000000000_0000000000000999"));
+    assert_eq!(beyond_tail["error"]["code"], "INVALID_OFFSET");
+    post("report", report("-1"));
+    assert!(run(&server, &["list"]).ok().contains("s: in/1: no amount"));
+    let shown = run(&server, &["show", "s"]).ok();
+    assert!(
+        shown.contains("failing       1 stream") && shown.ends_with("no amount\n"),
+        "{shown}"
+    );
+    run(&server, &["retry", "s"]).ok();
+    run(&server, &["skip", "s", "in/1", "--offset", "-1"]).ok();
+    assert_eq!(run(&server, &["tail", "s", "--until-idle"]).ok(), "good\n");
+}
+
+#[test]
+fn pull_wake_subscription_can_begin_at_the_beginning() {
+    let server = start();
+    write(&server, "in/1", "one");
+    write(&server, "named", "two");
+    let create = [
+        "create",
+        "s",
+        "--pattern",
+        "in/*",
+        "--stream",
+        "named",
+        "--wake-stream",
+        "wakes",
+        "--start",
+        "beginning",
+    ];
+    run(&server, &create).ok();
+    eventually("both streams are pending", || {
+        json(&server, &["show", "s"])["pending_bytes"] == 6
+    });
+    assert!(run(&server, &["claim", "s"]).ok().contains("named  from -1"));
+}

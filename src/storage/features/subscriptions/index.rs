@@ -39,8 +39,7 @@ impl Class {
     pub(super) fn of(link: &Linked, is_webhook: bool) -> Option<Self> {
         if link.work.is_some() {
             // What is pending there has an index of its own, by time.
-            let is_unwatched = !link.watched && !link.seen.gone;
-            is_unwatched
+            link.lacks_watch()
                 .then_some(Self::Unwatched)
                 .or(link.is_failing().then_some(Self::Failing))
         } else if link.sent.is_some_and(|sent| sent > link.position()) {

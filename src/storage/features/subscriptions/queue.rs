@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use weir_protocol::{StreamName, TailEvent};
-use weir_subscription::{Action, Change, Command, MAX_WAKE_STREAMS, Now, Refusal, Response, Rules, Subscription};
+use weir_subscription::{
+    Action, Change, Command, Linked, MAX_WAKE_STREAMS, Now, Refusal, Response, Rules, Subscription,
+};
 
 use super::excerpt::{Excerpt, Extent};
 use super::indexed::save;
@@ -57,8 +59,11 @@ fn reorder(overlay: &mut Overlay<'_>, before: &Subscription, after: &mut Subscri
             .filter_map(|(stream, link)| Some((link.ready_at()?, stream.as_str())))
             .collect()
     }
-    let failing =
-        |subscription: &Subscription| subscription.links.values().filter(|link| link.is_failing()).count() as u64;
+    let recount = |total: u64, counts: fn(&Linked) -> bool| {
+        let count =
+            |subscription: &Subscription| subscription.links.values().filter(|link| counts(link)).count() as u64;
+        (total + count(after)).saturating_sub(count(before))
+    };
     let id = &before.id;
     let (old, new) = (times(before), times(after));
     for &(at, stream) in old.difference(&new) {
@@ -69,7 +74,8 @@ fn reorder(overlay: &mut Overlay<'_>, before: &Subscription, after: &mut Subscri
     }
     let mut queue = after.queue.unwrap_or_default();
     let was_ready_at = queue.ready_at;
-    queue.failing_streams = (queue.failing_streams + failing(after)).saturating_sub(failing(before));
+    queue.failing_streams = recount(queue.failing_streams, Linked::is_failing);
+    queue.unwatched_streams = recount(queue.unwatched_streams, Linked::lacks_watch);
     queue.ready_at = was_ready_at.into_iter().chain(new.first().map(|(at, _)| *at)).min();
     if let Some(first) = queue
         .ready_at
