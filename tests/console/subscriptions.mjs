@@ -109,3 +109,23 @@ test("a webhook below a root is retried, edited and deleted, and lists its respo
   await shows("No subscriptions yet")
   assert.equal(await described(), undefined)
 })
+
+test("a worker's failing stream shows its error, and its message can be skipped", async () => {
+  await create("bills/1", "[1,22]")
+  await subscribe("billing", { type: "worker", pattern: "bills/*" })
+  const post = async (operation, body) =>
+    (await append(`__ds/subscriptions/billing/${operation}`, JSON.stringify(body))).json()
+  const [{ path, epoch }] = (await post("take", { worker: "w" })).streams
+  await post("report", { streams: [{ path, epoch, error: MARKUP }] })
+
+  await open("subscriptions")
+  await shows("worker Failing 5 B in 1 stream", row("billing"))
+  await link("billing").click()
+  await shows(`bills/1 ${MARKUP} 1`, card("Failing streams"))
+  await button("Retry now").click()
+  await shows("Delivery started")
+  await button("Skip").click()
+  await confirm("Skip message")
+  await shows("3 B in 1 stream")
+  await remove("__ds/subscriptions/billing")
+})

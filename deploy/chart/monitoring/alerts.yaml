@@ -298,8 +298,8 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "subscriptions are {{ $labels.condition }} ({{ $value }}): their wakes are not delivered, or not claimed"
-          action: "weir subscription list says which, and their webhooks' last responses. If they are held up, weir cluster groups says which group does not respond. Nothing is lost: the wakes are repeated."
+          summary: "subscriptions are {{ $labels.condition }} ({{ $value }}): a handler fails, a wake is not delivered, or no worker takes the work"
+          action: "weir subscription list says which, and their errors. If they are held up, weir cluster groups says which group does not respond. Nothing is skipped: the work is offered again."
           runbook_url: src/docs/runbook.md#weirsubscriptionsstuck
 
       - alert: WeirLeasesExpire

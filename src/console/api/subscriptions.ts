@@ -9,6 +9,9 @@ export interface Link {
   tail_offset?: string
   pending_bytes?: number
   trimmed_bytes?: number
+  /** These two only in a worker subscription. */
+  holder?: string
+  failure?: { attempts: number; error: string; next_attempt_at?: string }
 }
 
 /** A response of a webhook's receiver. */
@@ -21,7 +24,7 @@ export interface Answer {
 export interface Subscription {
   /** Below a declared root it is `root//id`. */
   id: string
-  type: "webhook" | "pull-wake"
+  type: "worker" | "webhook" | "pull-wake"
   condition: "idle" | "awake" | "unclaimed" | "failing"
   description?: string
   pattern?: string
@@ -38,6 +41,7 @@ export interface Subscription {
   pending_streams: number
   pending_bytes: number
   streams_left_out?: boolean
+  failing_streams?: number
   missed_streams?: number
   suspended?: string
   wake?: { holder?: string; lease_expires_at?: string }
@@ -91,7 +95,13 @@ export const updateSubscription = (id: string, update: Update): ApiRequest => po
  * Any update ends the backoff, so this repeats a value. With a `wake_limit` the description says `pending_only`
  * whatever was configured, and repeating that would make it permanent.
  */
-export const retrySubscription = ({ id, webhook, pending_only = false, wake_limit }: Subscription): ApiRequest =>
-  updateSubscription(id, wake_limit === undefined ? { pending_only } : { webhook: { url: webhook?.url } })
+export function retrySubscription({ id, type, webhook, pending_only = false, wake_limit }: Subscription): ApiRequest {
+  if (type === "worker") return post(`${pathOf(id)}/retry`, {})
+  return updateSubscription(id, wake_limit === undefined ? { pending_only } : { webhook: { url: webhook?.url } })
+}
+
+/** With the offset, it skips no other message than the one that the viewer has seen fail. */
+export const skipMessage = (id: string, { path, acked_offset }: Link): ApiRequest =>
+  post(`${pathOf(id)}/skip`, { path, offset: acked_offset })
 
 export const deleteSubscription = (id: string): ApiRequest => ({ method: "DELETE", path: pathOf(id) })

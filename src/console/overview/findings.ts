@@ -351,9 +351,9 @@ function* quotaFindings(policies: PolicyState[], metrics?: Metrics): Iterable<Fi
 const STUCK_SUBSCRIPTIONS = {
   failing: {
     title: "subscriptions are failing",
-    advice: "Check the receiver’s last response. Deliveries are retried.",
+    advice: "Check the errors on their pages. The work is retried.",
   },
-  unclaimed: { title: "subscriptions wait for a worker", advice: "Start a worker that claims their wakes." },
+  unclaimed: { title: "subscriptions wait for a worker", advice: "Start their workers." },
 }
 
 /** The list is one page, and the metric covers the groups that this node leads, so each may see what the other misses. */

@@ -11,7 +11,7 @@ import { toast } from "../ui/Toast"
 import { EditDialog } from "./EditDialog"
 
 export function Actions({ subscription }: { subscription: Subscription }) {
-  const { id, webhook, delivery } = subscription
+  const { id, type, webhook, delivery, failing_streams } = subscription
   // The dialog compares its input with the subscription as it was when it opened.
   const [editing, setEditing] = useState<Subscription | null>(null)
   const [deleting, setDeleting] = useState(false)
@@ -22,16 +22,23 @@ export function Actions({ subscription }: { subscription: Subscription }) {
   })
   return (
     <>
-      {webhook && (
-        <button class="button primary" disabled={!delivery} aria-disabled={retry.busy} onClick={retry.submit}>
+      {(webhook || type === "worker") && (
+        <button
+          class="button primary"
+          disabled={!delivery && !failing_streams}
+          aria-disabled={retry.busy}
+          onClick={retry.submit}
+        >
           <RotateCw />
           Retry now
         </button>
       )}
-      <button class="button" onClick={() => setEditing(subscription)}>
-        <Pencil />
-        Edit
-      </button>
+      {(webhook || type !== "worker") && (
+        <button class="button" onClick={() => setEditing(subscription)}>
+          <Pencil />
+          Edit
+        </button>
+      )}
       <button class="button danger" onClick={() => setDeleting(true)}>
         <Trash2 />
         Delete
@@ -50,6 +57,7 @@ export function Actions({ subscription }: { subscription: Subscription }) {
         >
           <p>
             This deletes <strong class="name">{id}</strong> with its cursors, and cannot be undone. Its streams stay.
+            {type === "worker" && " A running worker creates it again, and starts over."}
           </p>
         </RequestDialog>
       )}

@@ -64,11 +64,13 @@ export function EditDialog({ subscription, onClose }: { subscription: Subscripti
           onValue={setHeaders}
         />
       )}
-      <Checkbox
-        label="Name only the streams with pending data in a wake"
-        checked={pendingOnly}
-        onValue={setPendingOnly}
-      />
+      {subscription.type !== "worker" && (
+        <Checkbox
+          label="Name only the streams with pending data in a wake"
+          checked={pendingOnly}
+          onValue={setPendingOnly}
+        />
+      )}
       <p class="muted">Cursors stay. The pattern, the lease and the wake stream cannot be changed.</p>
     </RequestDialog>
   )

@@ -13,6 +13,7 @@ import { PageHeader } from "../ui/PageHeader"
 import { StreamLink } from "../ui/StreamLink"
 import { Time } from "../ui/Time"
 import { Actions } from "./Actions"
+import { Failures } from "./Failures"
 import { Links } from "./Links"
 import { Responses } from "./Responses"
 import { Condition, Holder, Lag, LastResponse, NextAttempt } from "./status"
@@ -48,6 +49,7 @@ export function SubscriptionPage({ id }: { id: string }) {
               />
               <div class="with-details">
                 <div class="stack">
+                  <Failures {...subscription} />
                   <Links {...subscription} />
                   {subscription.webhook && <Responses id={id} />}
                 </div>
@@ -61,7 +63,7 @@ export function SubscriptionPage({ id }: { id: string }) {
   )
 }
 
-function Problems({ suspended, delivery, condition, streams_left_out }: Subscription) {
+function Problems({ type, suspended, delivery, condition, streams_left_out }: Subscription) {
   return (
     <>
       {suspended && (
@@ -75,7 +77,11 @@ function Problems({ suspended, delivery, condition, streams_left_out }: Subscrip
         </Notice>
       )}
       {condition === "unclaimed" && (
-        <Notice tone="warning">No worker has claimed the wake. Check that one reads the wake stream.</Notice>
+        <Notice tone="warning">
+          {type === "worker"
+            ? "No worker takes the streams that are ready. Check that one is running."
+            : "No worker has claimed the wake. Check that one reads the wake stream."}
+        </Notice>
       )}
       {streams_left_out && <Notice tone="warning">The pattern matches too many streams to link them all.</Notice>}
     </>
@@ -110,7 +116,7 @@ function Details({
     Created: <Time at={created_at} />,
     "Created by": created_by?.token ?? created_by?.subject,
     "JWT expires": created_by?.expires_at && <Time at={created_by.expires_at} />,
-    "Streams gone unread": missed_streams,
+    "Streams with missed messages": missed_streams,
   }
   return (
     <Card title="Details">

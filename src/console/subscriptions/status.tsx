@@ -27,8 +27,9 @@ export function Lag({ of: { pending_bytes, pending_streams } }: Props) {
   )
 }
 
-export function Holder({ of: { wake } }: Props) {
-  return <span class="name">{wake?.holder ?? "–"}</span>
+export function Holder({ of: { wake, streams } }: Props) {
+  const holders = new Set([wake, ...streams].flatMap((held) => held?.holder ?? []))
+  return <span class="name">{[...holders].join(", ") || "–"}</span>
 }
 
 export function LastResponse({ of: { last_answer } }: Props) {
