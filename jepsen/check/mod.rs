@@ -42,6 +42,7 @@ mod undelete;
 mod verdict;
 mod view;
 mod wakes;
+mod workers;
 
 use serde::Serialize;
 
@@ -53,7 +54,7 @@ use view::View;
 type Checker = fn(&View<'_>) -> Check;
 
 /// Every checker: its name, its function, and its promise.
-const CHECKERS: [(&str, Checker, &str); 26] = [
+const CHECKERS: [(&str, Checker, &str); 27] = [
     ("order", order::check, "any two reads agree wherever they overlap"),
     (
         "lost",
@@ -122,6 +123,11 @@ const CHECKERS: [(&str, Checker, &str); 26] = [
         "delivery",
         delivery::check,
         "what is appended to a linked stream is read by a worker that acknowledges it, or pending; in the end all is read",
+    ),
+    (
+        "workers",
+        workers::check,
+        "each stream is with one worker at a time, in order; every message, close and delete is handled, or reported as missed",
     ),
     (
         "retention",
@@ -210,6 +216,7 @@ pub fn expected(workload: &str) -> &'static [&'static str] {
         "ttl" => &["ttl", "expires-at"],
         "churn" => &["linearizable"],
         "subscriptions" => &["order", "lost", "wakes", "delivery"],
+        "workers" => &["order", "lost", "exactly-once", "workers"],
         "retention" => &["retention"],
         _ => &[],
     }

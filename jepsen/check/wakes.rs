@@ -7,11 +7,11 @@ use super::verdict::{Check, Findings};
 use super::view::View;
 use crate::history::{Op, Operation, Outcome, Told};
 
-const NS_PER_MS: u64 = 1_000_000;
+pub(super) const NS_PER_MS: u64 = 1_000_000;
 
 /// A lease may seem to end so much earlier: nodes take the time for it from their own clocks, which agree within the delay of
 /// a message.
-const CLOCK_LAG_NS: u64 = 500 * NS_PER_MS;
+pub(super) const CLOCK_LAG_NS: u64 = 500 * NS_PER_MS;
 
 /// One deletion of a stream may end so many wakes: that of the old data, and that of the new one.
 const WAKES_PER_DELETE: usize = 2;

@@ -22,6 +22,7 @@ pub(crate) mod offsets;
 pub(crate) mod payload;
 pub(crate) mod perform;
 mod policy;
+pub(crate) mod queue;
 pub(crate) mod subscription;
 
 pub(crate) use connect::{Below, Tcp};

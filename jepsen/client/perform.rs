@@ -8,7 +8,7 @@ use weir_protocol::{Offset, headers};
 
 use super::http::{Http, Whole};
 use super::payload::{Format, LINE_BYTES, decode, encode};
-use super::{offsets, policy, subscription};
+use super::{offsets, policy, queue, subscription};
 use crate::history::{Answer, Consistency, Failure, From, MessageId, Op, Producer, Retain};
 
 /// Limits the pages of one read, so that no reader runs forever.
@@ -150,6 +150,7 @@ async fn attempt(http: &mut Http, op: &Op) -> Result<Answer, Failure> {
         Op::DeletePolicy { prefix } => policy::delete(http, prefix).await,
         Op::Usage {} => policy::usage(http).await,
         Op::Live { .. } => Err(Failure::transport("not-a-single-request")),
+        Op::Queue { subscription, request } => queue::perform(http, subscription, request).await,
         Op::Subscribe { .. }
         | Op::Inspect { .. }
         | Op::Claim { .. }

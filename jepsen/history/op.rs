@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::queue::QueueRequest;
 use super::retention::{Policy, Retain, TRIMMABLE, covers};
 use super::subscription::{Ack, Link};
 
@@ -284,6 +285,13 @@ pub enum Op {
         /// The links.
         links: Vec<Link>,
     },
+    /// A request to a worker subscription.
+    Queue {
+        /// The subscription.
+        subscription: String,
+        /// The request.
+        request: QueueRequest,
+    },
 }
 
 impl Op {
@@ -297,6 +305,7 @@ impl Op {
             | Self::Acknowledge { subscription, .. }
             | Self::Release { subscription, .. }
             | Self::Events { subscription, .. }
+            | Self::Queue { subscription, .. }
             | Self::Webhook { subscription, .. } => Some(subscription),
             _ => None,
         }
@@ -338,6 +347,7 @@ impl Op {
             | Self::Acknowledge { subscription, .. }
             | Self::Release { subscription, .. }
             | Self::Events { subscription, .. }
+            | Self::Queue { subscription, .. }
             | Self::Webhook { subscription, .. } => subscription,
         }
     }
@@ -380,6 +390,11 @@ impl Op {
             Self::Release { .. } => "release",
             Self::Events { .. } => "events",
             Self::Webhook { .. } => "webhook",
+            Self::Queue { request, .. } => match request {
+                QueueRequest::Create { .. } => "subscribe",
+                QueueRequest::Take { .. } => "take",
+                QueueRequest::Report(_) => "report",
+            },
         }
     }
 }

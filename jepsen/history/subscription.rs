@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::op::MessageId;
+use super::op::{MessageId, is_false};
+use super::queue::Leased;
 
 /// A linked stream, as a response or a webhook shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +47,15 @@ pub struct Told {
     /// The generations of the events in a wake stream.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<u64>,
+    /// The streams of a take.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub leased: Vec<Leased>,
+    /// Whether a take says that nothing is left to do.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub idle: bool,
+    /// The streams of a report that its worker no longer has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<String>,
     /// The wake's token. The file does not have it.
     #[serde(skip)]
     pub token: String,

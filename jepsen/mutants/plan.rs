@@ -75,6 +75,7 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         Mutant::SkipAfterReconnect => (Workload::Live, &[Kind::Partition], 25),
         // A paused worker comes back, and two have the same generation.
         Mutant::KeepGeneration => (Workload::Subscriptions, &[Kind::Pause], 20),
+        Mutant::HearAnyWorker => (Workload::Workers, &[Kind::Pause], 20),
         // The leader dies, or cannot reach the subscription's group.
         Mutant::ForgetNoteEarly => (Workload::Subscriptions, &[Kind::Kill, Kind::Partition], 45),
         // The source is deleted before it is retained for the fork.

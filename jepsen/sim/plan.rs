@@ -165,6 +165,11 @@ impl Plan {
                     self.ambushes = ambushes(self.seed, self.load.as_millis() as u64);
                 }
             }
+            if workload == Workload::Workers {
+                self.look_at_one_of = self.look_at_one_of.max(40);
+                // Half of the clients write, and one worker must outlive another.
+                self.workloads[0].1 = self.workloads[0].1.max(4);
+            }
             if workload == Workload::Retention {
                 self.look_at_one_of = self.look_at_one_of.max(40);
                 // The operator and a live reader come on top.

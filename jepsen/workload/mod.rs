@@ -12,6 +12,7 @@
 //! | `ttl` | Streams that expire |
 //! | `churn` | Streams that are deleted and recreated |
 //! | `subscriptions/` | Workers that are woken for new data, and receivers of webhooks |
+//! | `workers` | Workers that take streams one by one |
 //! | `retention/` | Trims, limits and policies, racing with forks and readers |
 
 pub(crate) mod churn;
@@ -25,6 +26,7 @@ pub(crate) mod subscriptions;
 pub(crate) mod tail;
 pub(crate) mod ttl;
 pub(crate) mod worker;
+pub(crate) mod workers;
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -58,10 +60,12 @@ pub enum Workload {
     Subscriptions,
     /// Trims, limits and policies, racing with forks and readers.
     Retention,
+    /// Workers that take streams one by one.
+    Workers,
 }
 
 /// All workloads, with their names and descriptions.
-pub const WORKLOADS: [(Workload, &str, &str); 10] = [
+pub const WORKLOADS: [(Workload, &str, &str); 11] = [
     (Workload::Queue, "queue", "appends, and reads on every node"),
     (
         Workload::Producer,
@@ -92,6 +96,11 @@ pub const WORKLOADS: [(Workload, &str, &str); 10] = [
         "retention",
         "trims, limits and policies, racing with forks and readers",
     ),
+    (
+        Workload::Workers,
+        "workers",
+        "workers that take streams one by one, fail, die and freeze",
+    ),
 ];
 
 impl Workload {
@@ -119,6 +128,7 @@ impl Workload {
             Self::Fork => fork::prepare(&mut worker).await,
             Self::Ttl => ttl::prepare(&mut worker).await,
             Self::Churn => {}
+            Self::Workers => workers::prepare(&mut worker).await,
             Self::Retention => retention::prepare(&mut worker).await,
             Self::Subscriptions => subscriptions::prepare(&mut worker).await,
         }
@@ -138,6 +148,7 @@ impl Workload {
                 Self::Close => clients.spawn(close::work(worker, index)),
                 Self::Fork => clients.spawn(fork::work(worker)),
                 Self::Ttl => clients.spawn(ttl::work(worker)),
+                Self::Workers => clients.spawn(workers::work(worker, index, Arc::clone(&shared))),
                 Self::Churn => clients.spawn(churn::work(worker)),
                 Self::Retention => clients.spawn(retention::work(worker, index)),
                 Self::Subscriptions => clients.spawn(subscriptions::work(worker, index, Arc::clone(&shared))),

@@ -58,6 +58,8 @@ pub enum Mutant {
     TrustOwnClock,
     /// The worker after one that lost its lease gets the same generation.
     KeepGeneration,
+    /// A worker subscription takes the report of a worker whose stream another one has taken over.
+    HearAnyWorker,
     /// A leader forgets that a stream has changed before it has notified the subscriptions.
     ForgetNoteEarly,
     /// The notification of a stream's first incarnation settles the watch of the next one.
@@ -124,6 +126,7 @@ pub const MUTANTS: [(Mutant, &str); 38] = [
     (Mutant::SwitchLate, "switch-late"),
     (Mutant::TrustOwnClock, "trust-own-clock"),
     (Mutant::KeepGeneration, "keep-generation"),
+    (Mutant::HearAnyWorker, "hear-any-worker"),
     (Mutant::ForgetNoteEarly, "forget-note-early"),
     (Mutant::SettleAnyIncarnation, "settle-any-incarnation"),
     (Mutant::FreeForkPrefix, "free-fork-prefix"),

@@ -14,6 +14,7 @@ mod retention;
 mod subscriptions;
 mod undelete;
 mod unknown;
+mod workers;
 
 use crate::check::{Judgement, Verdict, check, names};
 use crate::history::History;
@@ -76,6 +77,7 @@ fn every_checker_has_planted_histories() {
         retention::PLANTED,
         subscriptions::PLANTED,
         undelete::PLANTED,
+        workers::PLANTED,
     ];
     for name in names().filter(|name| *name != "run") {
         let planted = tables

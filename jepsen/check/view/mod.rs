@@ -50,7 +50,7 @@ impl<'h> View<'h> {
         for operation in history
             .operations
             .iter()
-            .filter(|operation| !operation.op.is_retention())
+            .filter(|operation| !operation.op.is_retention() && !matches!(operation.op, Op::Queue { .. }))
         {
             if let Some(name) = operation.op.subscription() {
                 subscriptions.entry(name).or_default().push(operation);

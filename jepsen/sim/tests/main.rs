@@ -58,6 +58,14 @@ fn subscriptions_lose_nothing_when_leaders_crash() {
     }
 }
 
+/// Workers die and freeze, and write under the epochs of their leases.
+#[test]
+fn workers_handle_every_message_in_order() {
+    let count = (seeds() / 5).to_string();
+    let text = must_hold(&["many", "--workload", "workers", "--from", "1", "--count", &count]);
+    assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
+}
+
 /// Trims and policies race with forks, snapshots, upgrades and leader changes; in the last seeds, one clock is wrong.
 #[test]
 fn trims_and_policies_drop_only_permitted_data() {
@@ -95,6 +103,7 @@ fn splits_lose_nothing() {
         (&[][..], seeds() / 4),
         (&["--tier"], seeds() / 10),
         (&["--workload=subscriptions"], seeds() / 15),
+        (&["--workload=workers"], seeds() / 15),
         (&["--workload=retention"], seeds() / 15),
     ] {
         let count = count.to_string();
@@ -189,6 +198,7 @@ fn large_replicas_catch_up_under_load() {
 fn planted_bugs_are_found() {
     for (bug, variant, found) in [
         ("keep-generation", "--workload=subscriptions", "wakes: "),
+        ("hear-any-worker", "--workload=workers", "workers: "),
         ("forget-note-early", "--workload=subscriptions", "delivery: "),
         ("settle-any-incarnation", "--workload=subscriptions", "delivery: "),
         (

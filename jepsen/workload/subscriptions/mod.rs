@@ -118,9 +118,9 @@ fn mortal_name(folder: &str, worker: &Worker) -> String {
 #[derive(Default)]
 pub(super) struct Shared {
     /// Clients that still write.
-    writers: AtomicU32,
+    pub(super) writers: AtomicU32,
     /// Whether nothing is pending any more, after the end of the load.
-    is_done: AtomicBool,
+    pub(super) is_done: AtomicBool,
     /// Held by the one worker that checks this. The others go on working.
     checking: tokio::sync::Mutex<()>,
 }
@@ -146,7 +146,7 @@ fn create(stream: String, messages: Vec<MessageId>) -> Op {
     }
 }
 
-async fn make(worker: &mut Worker, stream: String) {
+pub(super) async fn make(worker: &mut Worker, stream: String) {
     let op = create(stream, worker.messages(1));
     // The recorder has the outcome.
     let _ = worker.perform(op).await;

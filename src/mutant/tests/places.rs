@@ -26,6 +26,7 @@ const PLACES: [(&str, &str, usize); 56] = [
     ("SwitchLate", "cluster/replication/group/state/mutant.rs", 2),
     ("TrustOwnClock", "cluster/base/time/mod.rs", 1),
     ("KeepGeneration", "src/subscription/apply/wake.rs", 1),
+    ("HearAnyWorker", "src/subscription/apply/queue.rs", 1),
     ("ForgetNoteEarly", "cluster/features/subscription/relay.rs", 1),
     ("SettleAnyIncarnation", "src/storage/features/subscriptions/watch.rs", 1),
     ("FreeForkPrefix", "src/storage/features/retention/pins.rs", 1),
