@@ -1,7 +1,8 @@
 //! Subscriptions (protocol sections 6 and 7) as pure rules and types: no I/O, no clock, no randomness.
 //!
 //! A subscription is a durable set of cursors, one per linked stream. While a stream has data after its cursor, a
-//! *wake* is in progress: one worker at a time holds its lease, acknowledges offsets, and ends it.
+//! *wake* is in progress: one worker at a time holds its lease, acknowledges offsets, and ends it. A worker subscription,
+//! which is Weir's own type, leases each stream by itself instead.
 //!
 //! | file | contents |
 //! |---|---|
