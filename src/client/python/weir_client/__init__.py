@@ -6,6 +6,7 @@ from ._errors import RestartError, RestartReason, WeirError
 from ._follow import FollowOptions
 from ._lists import ListedStream, ListOptions, PrefixUsage, StreamList, Usage
 from ._pages import Page, PageOptions
+from ._producer import Fence, FenceOptions
 from ._replies.api import AsyncReplies
 from ._replies.blocking import BlockingResponse, Replies
 from ._replies.format import EndState, ReplyState
@@ -21,11 +22,14 @@ from ._replies.response import Response
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._sync import Weir, Writer
 from ._webhooks import Wake, WakeStream
+from ._worker.api import AsyncWebhookReceiver, WebhookReceiver
+from ._worker.options import Delivery, Handler, ReceiverOptions, WorkerOptions, WorkOptions
 from ._writer import AsyncWriter, WriterOptions
 
 __all__ = [
     "AppendOptions",
     "AsyncReplies",
+    "AsyncWebhookReceiver",
     "AsyncWeir",
     "AsyncWriter",
     "Batch",
@@ -34,9 +38,13 @@ __all__ = [
     "Conditions",
     "ConnectionOptions",
     "CreateOptions",
+    "Delivery",
     "EndState",
+    "Fence",
+    "FenceOptions",
     "FinishedReply",
     "FollowOptions",
+    "Handler",
     "ListOptions",
     "ListedStream",
     "Page",
@@ -44,6 +52,7 @@ __all__ = [
     "Position",
     "PrefixUsage",
     "ReadOptions",
+    "ReceiverOptions",
     "Replies",
     "Reply",
     "ReplyState",
@@ -57,8 +66,11 @@ __all__ = [
     "Usage",
     "Wake",
     "WakeStream",
+    "WebhookReceiver",
     "Weir",
     "WeirError",
+    "WorkOptions",
+    "WorkerOptions",
     "WriteReplyOptions",
     "Writer",
     "WriterOptions",

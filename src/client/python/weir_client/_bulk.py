@@ -1,8 +1,8 @@
 """The format of the bulk request, which carries the items of many streams."""
 
 import json
-from collections.abc import Iterable, Iterator
-from typing import Any, NotRequired, TypedDict
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, NotRequired, TypedDict, TypeVar
 
 import httpx
 
@@ -11,6 +11,8 @@ from ._errors import PROBLEM_TYPE
 from ._items import Item
 from ._messages import JSON_TYPE
 from ._pool import RESULTS_TYPE
+
+T = TypeVar("T")
 
 MAX_ITEMS = 1000
 # Half of what Weir accepts, and nginx by default.
@@ -24,21 +26,26 @@ class Result(TypedDict):
     problem: NotRequired[object]
 
 
+def in_requests(values: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+    """Divides values into as few requests as the limits allow."""
+    request: list[T] = []
+    total = 0
+    for value in values:
+        size = size_of(value)
+        if request and (len(request) == MAX_ITEMS or total + size > MAX_BYTES):
+            yield request
+            request, total = [], 0
+        request.append(value)
+        total += size
+    if request:
+        yield request
+
+
 def pack(items: Iterable[Item]) -> Iterator[tuple[list[Item], Call]]:
-    """Puts the items into as few requests as the limits allow."""
-    packed: list[Item] = []
-    texts: list[bytes] = []
-    size = 0
-    for item in items:
-        text = item.outbox.producer.as_json(item)
-        if packed and (len(packed) == MAX_ITEMS or size + len(text) > MAX_BYTES):
-            yield packed, call_of(packed, texts)
-            packed, texts, size = [], [], 0
-        packed.append(item)
-        texts.append(text)
-        size += len(text)
-    if packed:
-        yield packed, call_of(packed, texts)
+    encoded = ((item, item.outbox.producer.as_json(item)) for item in items)
+    for request in in_requests(encoded, lambda pair: len(pair[1])):
+        packed = [item for item, _ in request]
+        yield packed, call_of(packed, [text for _, text in request])
 
 
 def call_of(items: list[Item], texts: list[bytes]) -> Call:

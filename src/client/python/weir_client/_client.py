@@ -1,6 +1,8 @@
 """The client for asyncio."""
 
+import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, Mapping, Sequence
+from functools import partial
 from typing import Self, Unpack, cast
 
 import httpx
@@ -16,6 +18,8 @@ from ._replies.api import AsyncReplies
 from ._replies.backend import Backend
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._webhooks import Wake, Webhooks
+from ._worker.api import AsyncWebhookReceiver, Workers, receiver_job
+from ._worker.options import Handler, ReceiverOptions, WorkOptions
 from ._writer import OpeningWriter, WriterOptions, counts_as_async
 from ._writers import Writers
 
@@ -30,6 +34,7 @@ class AsyncWeir:
         self._connection = Connection(nodes, options)
         self._writers = Writers(self._connection)
         self._webhooks = Webhooks(self._connection)
+        self._workers = Workers(self._connection, self._webhooks)
         self._backend = Backend(self._connection, self._writers)
         self.replies = AsyncReplies(self._backend)
         """Replies of any JSON events, which a page reads as server-sent events, and can resume and stop at any backend."""
@@ -126,6 +131,25 @@ class AsyncWeir:
         token = await self._connection.credential().get()
         return f"{path}?link={sign_link(token, name, seconds)}" if token else path
 
+    async def work(self, name: str, pattern: str, handler: Handler, **options: Unpack[WorkOptions]) -> None:
+        """
+        Calls `handler(message, delivery)` for each message of the streams that match `pattern`, at least once and in its stream's
+        order. All processes that use the same `name` share the streams, and Weir remembers how far they are. A handler that is
+        not `async` runs in threads. It works until it is stopped or cancelled, and raises only after a refusal, such as 401.
+        """
+        await self._workers.work(self._workers.prepare(name, pattern, handler, options, asyncio.get_running_loop()))
+
+    async def receiver(
+        self, name: str, pattern: str, handler: Handler, *, url: str, **options: Unpack[ReceiverOptions]
+    ) -> AsyncWebhookReceiver:
+        """
+        Like `work`, for a host that runs only during requests. Weir posts to `url` when there is work. Pass the request's body
+        and headers to the result, and respond with the status that it returns. It needs the package `cryptography`.
+        """
+        job = receiver_job(name, pattern, handler, url, options, asyncio.get_running_loop())
+        await self._workers.subscribe(job)
+        return partial(self._workers.receive, job)
+
     async def verify_webhook(
         self, body: bytes, headers: Mapping[str, str], *, subscription: str, root: str | None = None
     ) -> Wake:
@@ -137,9 +161,10 @@ class AsyncWeir:
 
     async def disconnect(self) -> None:
         """
-        Interrupts the running replies, ends the open writers as an exception would, and closes the connections. Raises if a
-        writer has lost messages unnoticed.
+        Stops the workers and waits for their handlers, interrupts the running replies, ends the open writers as an exception
+        would, and closes the connections. Raises if a writer has lost messages unnoticed.
         """
+        await self._workers.stop_all()
         await self._backend.cancel()
         errors = await self._writers.abort_all()
         await self._connection.close()

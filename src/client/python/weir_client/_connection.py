@@ -82,6 +82,8 @@ class Call:
     is_bulk: bool = False
     # The application's own request, which may go to any route.
     is_raw: bool = False
+    # Whether it may be sent again, although its method and headers do not show that.
+    is_idempotent: bool = False
     # Shortens the timeout.
     timeout: float = math.inf
 
@@ -196,7 +198,8 @@ class Connection:
         if needs_incarnation(call.method, headers, bool(call.body)):
             headers.update(defined({"stream-incarnation": await self._incarnation(call.path, headers, credential)}))
             call = replace(call, headers=headers)
-        return await self._repeat(call, credential, is_repeatable(call.method, headers, bool(call.body)))
+        may_repeat = call.is_idempotent or is_repeatable(call.method, headers, bool(call.body))
+        return await self._repeat(call, credential, may_repeat)
 
     async def _repeat(self, call: Call, credential: Credential, may_repeat: bool) -> httpx.Response:
         progress = Progress(credential, time.monotonic() + self.retry_for, may_repeat)

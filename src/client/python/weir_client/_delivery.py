@@ -73,7 +73,7 @@ class Delivery:
         except WeirError as error:
             self._repeat_or_reject(node, item, error)
             return False
-        self._accept(node, item, response.headers)
+        self._accept(node, item, response.status_code, response.headers)
         return True
 
     async def send_bulk(self, node: str, items: list[Item], call: Call) -> None:
@@ -127,7 +127,7 @@ class Delivery:
                 if item is None:
                     raise httpx.DecodingError("the response has a result for an unknown item")
                 if 200 <= result["status"] < 300:
-                    self._accept(node, item, result["headers"])
+                    self._accept(node, item, result["status"], result["headers"])
                     continue
                 if result["status"] == httpx.codes.SERVICE_UNAVAILABLE:
                     # Weir closes the connection after a single request's 503, so that a load balancer chooses again.
@@ -136,9 +136,9 @@ class Delivery:
         if pending:
             raise httpx.ReadError("the response has ended without the item's result")
 
-    def _accept(self, node: str, item: Item, headers: Mapping[str, str]) -> None:
+    def _accept(self, node: str, item: Item, status: int, headers: Mapping[str, str]) -> None:
         self._connection.nodes.note_served(node, item.outbox.detour)
-        item.outbox.accept(item, headers)
+        item.outbox.accept(item, status, headers)
 
     def _fail_item(self, node: str, item: Item, response: httpx.Response, request: Progress) -> None:
         progress = self._progress(item)

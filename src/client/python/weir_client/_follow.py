@@ -27,7 +27,7 @@ from ._errors import (
 )
 from ._messages import decode, format_of
 from ._repeat import MAX_BACKOFF_SECONDS, backoff, retry_after
-from ._streams import Batch, ReadOptions, check_start, read_call
+from ._streams import Batch, ReadOptions, check_start, read_call, start_of
 from ._tasks import start_task
 
 CREATION_POLL_SECONDS = 1
@@ -88,7 +88,7 @@ async def with_idle_batches(
         while True:
             await asyncio.wait([reading], timeout=options["idle_seconds"])
             if not reading.done():
-                yield replace(last, messages=[])
+                yield replace(last, messages=[], start=last.offset)
             elif batch := reading.result():
                 last = batch
                 yield batch
@@ -188,13 +188,15 @@ async def read_live(
         format = format_of(content_type)
         parser = EventParser()
         messages: list[Any] = []
+        offset = start_of(start.get("offset"), response.headers)
         async for chunk in response.aiter_bytes():
             for kind, data in parser.feed(chunk):
                 if kind == b"data":
                     messages += decode(format, [base64.b64decode(data) if format == "bytes" else data])
                 elif kind == b"control":
-                    yield batch_of(messages, json.loads(data), response.headers)
-                    messages = []
+                    batch = batch_of(messages, offset, json.loads(data), response.headers)
+                    yield batch
+                    messages, offset = [], batch.offset
     except httpx.RequestError as cause:
         connection.nodes.leave(node)
         raise WeirError(f"the live read of {name} broke off: {cause!r}", "unavailable") from cause
@@ -202,9 +204,10 @@ async def read_live(
         await response.aclose()
 
 
-def batch_of(messages: list[Any], control: dict[str, Any], headers: httpx.Headers) -> Batch:
+def batch_of(messages: list[Any], start: str | None, control: dict[str, Any], headers: httpx.Headers) -> Batch:
     return Batch(
         messages=messages,
+        start=start or control["streamNextOffset"],
         offset=control["streamNextOffset"],
         incarnation=headers.get("stream-incarnation", ""),
         up_to_date=control.get("upToDate", False),

@@ -2,16 +2,14 @@
 
 import base64
 import math
-import secrets
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
-from urllib.parse import quote
 
 from ._connection import Call, Fields, Progress, defined
 from ._messages import encode_json, format_of
-from ._streams import AppendOptions, Position, StreamInfo, end_of, producer_headers, stream_path
+from ._producer import Identity, identity_of
+from ._streams import AppendOptions, Position, StreamInfo, end_of, stream_path
 
 if TYPE_CHECKING:
     from ._outbox import Outbox
@@ -53,15 +51,10 @@ def silence_seconds(stream: StreamInfo) -> float:
     return min(timeout, stream.ttl_seconds or math.inf) if timeout else math.inf
 
 
-def new_epoch() -> int:
-    """Grows with the time. Under the same epoch, Weir would take the batches of one writer for repetitions of another's."""
-    return time.time_ns() // 1_000_000 * 1000 + secrets.randbelow(1000)
-
-
 class Producer:
     """Numbers the batches of one writer. A batch keeps its number until it is acknowledged."""
 
-    def __init__(self, name: str, stream: StreamInfo, expected_offset: str | None, fence: str | None) -> None:
+    def __init__(self, name: str, stream: StreamInfo, expected_offset: str | None, identity: Identity) -> None:
         self.name = name
         self.format = format_of(stream.content_type)
         self.has_writer_timeout = stream.writer_timeout_seconds is not None
@@ -72,8 +65,7 @@ class Producer:
         self._stream = stream
         self._offset = stream.offset
         self._expected_offset = expected_offset
-        self._id = secrets.token_hex(16) if fence is None else quote(fence, safe="!'()*")
-        self._epoch = 0 if fence is None else new_epoch()
+        self._identity = identity
         self._sequence = 0
         # A usual batch differs from the one before only in what follows this: its number and its body.
         headers = defined({**self._batch_headers(), "producer-seq": None})
@@ -91,7 +83,13 @@ class Producer:
             options["expected_offset"] = self._expected_offset
         return options
 
-    def acknowledge(self, headers: Mapping[str, str]) -> None:
+    def close_headers(self) -> Fields:
+        """The producer of that append. A fence applies to it too."""
+        return self._identity.headers(self._sequence) if self._identity.is_fenced else identity_of({}).headers(0)
+
+    def acknowledge(self, item: Item, status: int, headers: Mapping[str, str]) -> None:
+        if self._sequence == 0:
+            self._identity.require_unused_epoch(self.name, bool(item.body), status, headers)
         self._offset = end_of(headers)
         self._expected_offset = None
         self._sequence += 1
@@ -120,7 +118,7 @@ class Producer:
 
     def _batch_headers(self) -> Fields:
         return {
-            **producer_headers(self._id, self._sequence, self._epoch),
+            **self._identity.headers(self._sequence),
             "content-type": self._stream.content_type,
             "stream-incarnation": self._stream.incarnation,
         }

@@ -19,7 +19,7 @@ from ._items import Item, Producer
 from ._messages import Encoder, join
 from ._nodes import Detour
 from ._runner import is_background
-from ._streams import append_body, tail_of
+from ._streams import post, tail_of
 from ._threads import call_soon
 
 if TYPE_CHECKING:
@@ -397,7 +397,7 @@ class Outbox:
         closes = self._end == "close" and len(batch) == len(self._queue)
         return Item(self, "batch", now, join(self.producer.format, batch), len(batch), closes)
 
-    def accept(self, item: Item, headers: Mapping[str, str]) -> None:
+    def accept(self, item: Item, status: int, headers: Mapping[str, str]) -> None:
         """Takes the successful response to an item."""
         if item.kind != "check":
             self._keep_alive_at = max(self._keep_alive_at, item.began + self.producer.keep_alive_seconds)
@@ -405,7 +405,7 @@ class Outbox:
             return
         try:
             if item.kind == "batch":
-                self.producer.acknowledge(headers)
+                self.producer.acknowledge(item, status, headers)
             elif item.kind == "check":
                 self._require_open(headers)
         except WeirError as error:
@@ -441,7 +441,7 @@ class Outbox:
             producer = self.producer
             last = join(producer.format, [body])
             try:
-                await append_body(self.connection, producer.name, last, producer.close_options())
+                await post(self.connection, producer.name, last, producer.close_options(), producer.close_headers())
             except WeirError:
                 # The first error is the one to report.
                 self._warn_if_left_open()

@@ -1,6 +1,5 @@
 """Operations of one request each, and reads that do not wait."""
 
-import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -12,6 +11,7 @@ import httpx
 from ._connection import Call, Connection, Fields, checked
 from ._errors import MISSING, WeirError, as_restart, restart_error
 from ._messages import JSON_TYPE, body_of, decode, format_of
+from ._producer import FenceOptions, identity_of
 
 # An offset that only this package knows. Unlike `-1`, it is refused once the stream has lost its beginning.
 BEGINNING = "beginning"
@@ -30,6 +30,8 @@ class Batch(Position):
     """Messages in order, and the position after them."""
 
     messages: list[Any]
+    start: str = "-1"
+    """The offset before the first message. It may be `-1` at the stream's beginning."""
     up_to_date: bool
     """Whether these were the last messages so far."""
     closed: bool
@@ -66,9 +68,13 @@ class CreateOptions(TypedDict, total=False):
     forked_from: str
     """Begins with the messages of this stream, up to `fork_offset` or to its tail."""
     fork_offset: str
+    fork_sub_offset: int
+    """Inherits so many further JSON messages, or else bytes."""
     messages: Sequence[object]
     """The first messages. If the stream exists and began with others, `create` fails with `stream-exists`."""
     closed: bool
+    exclusive: bool
+    """Fails with `stream-exists` if the stream exists, even with the same options."""
 
 
 class Conditions(TypedDict, total=False):
@@ -78,7 +84,9 @@ class Conditions(TypedDict, total=False):
     """Refuses the write with `offset-mismatch` unless the stream ends there. `-1` is an empty stream."""
 
 
-class AppendOptions(Conditions, total=False):
+class AppendOptions(Conditions, FenceOptions, total=False):
+    key: str
+    """A later append to the stream with the same key stores nothing, whatever its messages. So it may be repeated after a crash."""
     content_type: str
     """The stream's. `application/json` by default."""
     snapshot: bool
@@ -145,10 +153,6 @@ def condition_headers(conditions: Conditions) -> Fields:
     }
 
 
-def producer_headers(producer: str, sequence: int, epoch: int = 0) -> Fields:
-    return {"producer-id": producer, "producer-epoch": str(epoch), "producer-seq": str(sequence)}
-
-
 async def put(connection: Connection, name: str, options: CreateOptions) -> httpx.Response:
     options = checked(options, CreateOptions)
     source = options.get("forked_from")
@@ -164,9 +168,26 @@ async def put(connection: Connection, name: str, options: CreateOptions) -> http
         "weir-retain-seconds": options.get("retain_seconds"),
         "stream-forked-from": stream_path(source) if source is not None else None,
         "stream-fork-offset": options.get("fork_offset"),
+        "stream-fork-sub-offset": options.get("fork_sub_offset"),
         "stream-closed": options.get("closed"),
+        "if-none-match": "*" if options.get("exclusive") else None,
     }
-    return await connection.call(Call("PUT", stream_path(name), headers=headers, body=body))
+    try:
+        return await connection.call(Call("PUT", stream_path(name), headers=headers, body=body, is_idempotent=True))
+    except WeirError as error:
+        if options.get("exclusive") and error.type in ("precondition-failed", "stream-exists"):
+            raise exists_error(name, error) from error
+        raise
+
+
+def exists_error(name: str, cause: WeirError) -> WeirError:
+    """After an attempt without a response, the stream that an exclusive create finds may be its own."""
+    if not cause.is_outcome_unknown:
+        return WeirError(
+            f"the stream {name} exists", "stream-exists", httpx.Response(cause.status, headers=cause.headers)
+        )
+    message = f"the stream {name} exists, but an attempt without a response may have created it"
+    return WeirError(message, "outcome-unknown", is_outcome_unknown=True)
 
 
 async def append(connection: Connection, name: str, messages: Sequence[object], options: AppendOptions) -> Position:
@@ -176,20 +197,24 @@ async def append(connection: Connection, name: str, messages: Sequence[object], 
             "a snapshot needs expected_offset, the offset of the read that it sums up, or it could hide another writer's message"
         )
     body = body_of(format_of(options.get("content_type", JSON_TYPE)), messages)
-    return await append_body(connection, name, body, options)
+    identity = identity_of(options, options.get("key"))
+    # A close can be repeated without a producer.
+    response = await post(connection, name, body, options, identity.headers(0) if body or identity.is_fenced else {})
+    identity.require_unused_epoch(name, bool(body), response.status_code, response.headers)
+    return Position(offset=end_of(response.headers), incarnation=position_of(response.headers).incarnation)
 
 
-async def append_body(connection: Connection, name: str, body: bytes, options: AppendOptions) -> Position:
+async def post(
+    connection: Connection, name: str, body: bytes, options: AppendOptions, producer: Fields
+) -> httpx.Response:
     headers = {
         **condition_headers(options),
-        # As a producer of its own, it can be repeated.
-        **(producer_headers(secrets.token_hex(16), 0) if body else {}),
+        **producer,
         "content-type": options.get("content_type", JSON_TYPE),
         "weir-snapshot": options.get("snapshot"),
         "stream-closed": options.get("close"),
     }
-    response = await connection.call(Call("POST", stream_path(name), headers=headers, body=body))
-    return Position(offset=end_of(response.headers), incarnation=position_of(response.headers).incarnation)
+    return await connection.call(Call("POST", stream_path(name), headers=headers, body=body))
 
 
 async def trim(connection: Connection, name: str, before: str, conditions: Conditions) -> str:
@@ -258,6 +283,15 @@ def check_start(name: str, offset: str, headers: httpx.Headers) -> None:
         raise restart_error(name, "snapshot-trimmed")
 
 
+def start_of(offset: str | None, headers: Mapping[str, str]) -> str | None:
+    """Where the messages of a read from `offset` begin. With `now`, only their end tells, so there is no result."""
+    if offset == "now":
+        return None
+    oldest = headers.get("stream-earliest-offset", "-1")
+    named = {"-1": oldest, BEGINNING: oldest, "snapshot": headers.get("stream-snapshot-offset", oldest)}
+    return headers.get("stream-start-offset") or named.get(str(offset or "-1"), offset)
+
+
 def read_call(name: str, start: ReadOptions, **parameters: str | int | None) -> Call:
     offset = start.get("offset")
     query = {"offset": offset if offset and offset != BEGINNING else "-1", "tail": start.get("tail"), **parameters}
@@ -274,15 +308,18 @@ async def get(connection: Connection, name: str, start: ReadOptions, **parameter
 async def read(connection: Connection, name: str, start: ReadOptions, max_bytes: int | None) -> Batch:
     start = checked(start, ReadOptions)
     bodies = []
+    first_offset = None
     while True:
         response = await get(connection, name, start, max_bytes=max_bytes)
         check_start(name, start.get("offset", "-1"), response.headers)
         bodies.append(response.content)
         info = info_of(response.headers)
+        first_offset = first_offset or start_of(start.get("offset"), response.headers) or info.offset
         up_to_date = "stream-up-to-date" in response.headers
         if up_to_date or max_bytes is not None:
             return Batch(
                 messages=decode(format_of(info.content_type), bodies),
+                start=first_offset,
                 offset=info.offset,
                 incarnation=info.incarnation,
                 up_to_date=up_to_date,

@@ -20,6 +20,9 @@ from ._replies.blocking import Replies
 from ._runner import Runner, call_in_thread
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._webhooks import Wake
+from ._worker import blocking
+from ._worker.api import WebhookReceiver, receiver_job
+from ._worker.options import Handler, ReceiverOptions, WorkOptions
 from ._writer import AsyncWriter, WriterOptions
 
 T = TypeVar("T")
@@ -201,6 +204,21 @@ class Weir:
 
     def links(self, name: str, seconds: float) -> Sequence[str]:
         return self._run(lambda weir: weir.links(name, seconds))
+
+    def work(self, name: str, pattern: str, handler: Handler, **options: Unpack[WorkOptions]) -> None:
+        """The handler runs in threads. On the main thread, SIGTERM stops the worker and raises `SystemExit`, unless it has a handler."""
+        runner = self._own_runner()
+        workers = runner.client._workers
+        worker = workers.prepare(name, pattern, handler, options, None)
+        blocking.work(runner, workers, worker, bool(options.get("until_idle")))
+
+    def receiver(
+        self, name: str, pattern: str, handler: Handler, *, url: str, **options: Unpack[ReceiverOptions]
+    ) -> WebhookReceiver:
+        job = receiver_job(name, pattern, handler, url, options, None)
+        self._run(lambda weir: weir._workers.subscribe(job))
+        # A web server may fork before the first request.
+        return lambda body, headers: self._run(lambda weir: weir._workers.receive(job, body, headers))
 
     def verify_webhook(
         self, body: bytes, headers: Mapping[str, str], *, subscription: str, root: str | None = None

@@ -85,12 +85,17 @@ class Webhooks:
         self._keys_until = time.monotonic() + KEYS_MAX_AGE_SECONDS
 
 
-def is_signed(data: bytes, signature: bytes, key: bytes) -> bool:
+def require_cryptography() -> None:
     try:
-        ed25519 = import_module("cryptography.hazmat.primitives.asymmetric.ed25519")
-        exceptions = import_module("cryptography.exceptions")
+        import_module("cryptography.exceptions")
     except ModuleNotFoundError as cause:
-        raise ModuleNotFoundError("verify_webhook needs an additional package: pip install cryptography") from cause
+        raise ModuleNotFoundError("webhooks need an additional package: pip install cryptography") from cause
+
+
+def is_signed(data: bytes, signature: bytes, key: bytes) -> bool:
+    require_cryptography()
+    ed25519 = import_module("cryptography.hazmat.primitives.asymmetric.ed25519")
+    exceptions = import_module("cryptography.exceptions")
     try:
         ed25519.Ed25519PublicKey.from_public_bytes(key).verify(signature, data)
     except exceptions.InvalidSignature:

@@ -9,13 +9,14 @@ from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from ._outbox import Outbox
+from ._producer import FenceOptions
 from ._streams import Conditions, CreateOptions, Position
 from ._threads import call_soon, running_loop
 
 F = TypeVar("F", bound=Callable[..., object])
 
 
-class WriterOptions(Conditions, total=False):
+class WriterOptions(Conditions, FenceOptions, total=False):
     """The conditions apply to the first batch."""
 
     create: CreateOptions
@@ -24,11 +25,6 @@ class WriterOptions(Conditions, total=False):
     """
     The stream is closed with this message if the writer ends without `close` or `release`: after an exception in its `with`
     block, a refused batch or `disconnect`, or once nothing refers to the writer.
-    """
-    fence: str
-    """
-    Writers of a stream with the same fence, such as a job's id, never interleave. Once one has written, earlier ones fail with
-    `producer-fenced`.
     """
 
 

@@ -11,6 +11,7 @@ from ._errors import MISSING, WeirError, closed_error
 from ._items import Producer
 from ._messages import JSON_TYPE, format_of
 from ._outbox import Outbox
+from ._producer import identity_of
 from ._runner import background_loop, is_background, paced, run_on
 from ._sender import Sender
 from ._streams import CreateOptions, StreamInfo, info_of, put, require_head
@@ -26,6 +27,7 @@ class Writers:
 
     async def open(self, name: str, options: WriterOptions, interval: float) -> AsyncWriter:
         options = checked(options, WriterOptions)
+        identity = identity_of(options)
         sender = self._sender(interval)
         loop = asyncio.get_running_loop()
         connection = self._connection.for_caller()
@@ -35,7 +37,7 @@ class Writers:
             writer_loop.set(loop)
             async with paced():
                 stream = await open_stream(connection, name, options)
-            producer = Producer(name, stream, options.get("expected_offset"), options.get("fence"))
+            producer = Producer(name, stream, options.get("expected_offset"), identity)
             outbox = Outbox(sender, connection, producer, options.get("error_message"))
             sender.add(outbox)
             # If the caller is cancelled meanwhile, the writer is dropped, which ends it.
@@ -82,7 +84,7 @@ async def create_stream(connection: Connection, name: str, create: CreateOptions
     try:
         response = await put(connection, name, create)
     except WeirError as conflict:
-        if conflict.type != "stream-exists":
+        if conflict.type != "stream-exists" or create.get("exclusive"):
             raise
         try:
             stream = await require_head(connection, name)

@@ -15,13 +15,13 @@ const decoder = new TextDecoder()
 
 /** What many items have in common. It is encoded only once. */
 export class Template {
-  readonly method: "POST" | "HEAD"
+  readonly method: "POST" | "GET" | "HEAD"
   readonly stream: string
   readonly headers: Record<string, string>
   /** The JSON of an item, up to the end of its last header. */
   readonly prefix: string
 
-  constructor(method: "POST" | "HEAD", stream: string, headers: Query) {
+  constructor(method: "POST" | "GET" | "HEAD", stream: string, headers: Query) {
     this.method = method
     this.stream = stream
     this.headers = defined(headers)
@@ -59,6 +59,24 @@ export function singleCall({ template, sequence, body }: Item): Call {
   return { method: template.method, path: streamPath(template.stream), headers, body }
 }
 
+/** Divides values into as few requests as the limits allow. */
+export function inRequests<T>(values: T[], sizeOf: (value: T) => number): T[][] {
+  const requests: T[][] = []
+  let room = 0
+  for (const value of values) {
+    const size = sizeOf(value)
+    const last = requests.at(-1)
+    if (last && last.length < MAX_ITEMS && size <= room) {
+      last.push(value)
+      room -= size
+    } else {
+      requests.push([value])
+      room = MAX_REQUEST_SIZE - size
+    }
+  }
+  return requests
+}
+
 /** The request for encoded items. If the response is the route's, it reports that, and then each result as it arrives. */
 export function bulkCall(items: string[], onRoute: () => void, onLine: (line: Line) => void): Call {
   return {
@@ -71,17 +89,21 @@ export function bulkCall(items: string[], onRoute: () => void, onLine: (line: Li
 }
 
 function lineReceiver(onRoute: () => void, onLine: (line: Line) => void): Receiver {
-  let unfinished: Uint8Array | undefined
+  let unfinished: Uint8Array[] = []
   return {
     begin(status, contentType) {
+      // An earlier attempt may have broken off within a line.
+      unfinished = []
       const hasResults = status >= 200 && status < 300 && Boolean(contentType?.startsWith("application/x-ndjson"))
       if (hasResults) onRoute()
       return hasResults
     },
     add(piece) {
-      const bytes = unfinished ? concat([unfinished, piece]) : piece
-      unfinished = bytes.at(-1) === LINE_FEED ? undefined : bytes.subarray(bytes.lastIndexOf(LINE_FEED) + 1)
-      for (const line of decoder.decode(bytes).split("\n").slice(0, -1)) {
+      const end = piece.lastIndexOf(LINE_FEED) + 1
+      if (end === 0) return void unfinished.push(piece)
+      const bytes = unfinished.length > 0 ? concat([...unfinished, piece.subarray(0, end)]) : piece.subarray(0, end)
+      unfinished = end < piece.length ? [piece.subarray(end)] : []
+      for (const line of decoder.decode(bytes).split("\n")) {
         if (line) onLine(JSON.parse(line))
       }
     },

@@ -10,10 +10,9 @@ import { Progress } from "./repeat.ts"
 import { dispatcherOfFetch, withoutHttp2, withoutRedirects, type Dispatcher } from "./runtime.ts"
 import { Throttle } from "./throttle.ts"
 import { abortable, backoffMs, sleep, Watchdog } from "./time.ts"
+import { needsProbes, probeDuringUpload, uploadMs } from "./upload.ts"
 import { collectRequests, haveOnlyToken } from "./wire.ts"
 
-/** `fetch` shows no progress of an upload, so a body gets the time that it takes at this rate. */
-const UPLOAD_BYTES_PER_MS = 50
 /** A long-poll is silent until its time on the server is over. */
 const LONG_POLL_MS = 60_000
 /** The timeout doubles after so many in a row: the cluster may be slow instead of silent. */
@@ -62,6 +61,8 @@ export interface Call {
   isStreamed?: boolean
   /** Adds no time for the upload of the body to the timeout. */
   hasStrictTimeout?: boolean
+  /** Whether it may be sent again, although its method and headers do not show that. */
+  isIdempotent?: boolean
   /** That of a bulk request. It gets the body as part of the attempt, within one timeout. */
   receiver?: Receiver
   /** Further options of `fetch`. */
@@ -179,7 +180,7 @@ export class Connection {
   }
 
   async #repeat(call: Call): Promise<Outcome> {
-    const mayRepeat = isRepeatable(call.method, call.headers ?? {}, Boolean(call.body?.length))
+    const mayRepeat = call.isIdempotent || isRepeatable(call.method, call.headers ?? {}, Boolean(call.body?.length))
     const credential = call.headers?.authorization ? new Credential(undefined) : (call.link ?? call.credential ?? this.credential())
     const progress = new Progress()
     const { detour } = progress
@@ -242,10 +243,18 @@ export class Connection {
     this.#failedNodes.add(node)
   }
 
-  /** A silent node looks like a slow upload, whose time must not use up that for the other nodes. */
-  #noteTimeout(call: Call, progress: Progress): void {
+  /** A request that hangs at a running node looks like a slow upload, whose time must not use up that for the other nodes. */
+  #noteTimeout({ call, timeoutMs }: Attempt, { sentAt }: Target, progress: Progress): void {
     progress.timeouts++
-    if (progress.timeouts <= this.nodes.count) progress.uploadMs += uploadMs(call)
+    if (progress.timeouts <= this.nodes.count) progress.uploadMs += Math.min(uploadMs(call), Math.max(0, performance.now() - sentAt - timeoutMs))
+  }
+
+  /** Returns a function that ends the probes, if there are any. */
+  #probeDuringUpload({ node, call, path, headers, watchdog, timeoutMs }: Attempt, { timeouts }: Progress): (() => void) | undefined {
+    // If all nodes have seemed silent, the upload may fill the link so that no probe gets through.
+    if (!needsProbes(uploadMs(call), timeoutMs) || timeouts >= this.nodes.count) return undefined
+    const init = { ...this.#protocol(node), ...call.init, method: "HEAD", headers: spreadable(defined({ authorization: headers.authorization })) }
+    return probeDuringUpload(watchdog, timeoutMs, async (signal) => (this.#options.fetch ?? fetch)(node + path, { ...init, signal }))
   }
 
   reportRetry(node: string, error: WeirError): void {
@@ -267,6 +276,7 @@ export class Connection {
     }
     if (!node.startsWith("http")) throw new TypeError(`the node "${node || "/"}" is only a path: outside a browser, give its whole URL`)
     const attempt = { node, call, path: this.#path(call, value), headers: headersOf(call, value), watchdog, timeoutMs }
+    const endProbes = this.#probeDuringUpload(attempt, progress)
     try {
       const dispatcher = this.#dispatcher(node, call)
       const response = await (dispatcher ? this.#dispatch(dispatcher, attempt) : this.#fetch(attempt))
@@ -279,9 +289,11 @@ export class Connection {
       watchdog.end()
       call.signal?.throwIfAborted()
       hideLinks(cause)
-      if (watchdog.hasFired) this.#noteTimeout(call, progress)
+      if (watchdog.hasFired) this.#noteTimeout(attempt, target, progress)
       progress.isOutcomeUnknown ||= !isRead(call.method) && !wasNotSent(cause)
       return { error: unanswered(nameOf(call, node), cause, progress) }
+    } finally {
+      endProbes?.()
     }
   }
 
@@ -433,10 +445,6 @@ function hasBody({ body, headers }: Response): boolean {
 
 function extraTimeMs(call: Call): number {
   return /[?&]live=long-poll\b/.test(call.path) ? LONG_POLL_MS : uploadMs(call)
-}
-
-function uploadMs({ body, hasStrictTimeout }: Call): number {
-  return hasStrictTimeout ? 0 : (body?.length ?? 0) / UPLOAD_BYTES_PER_MS
 }
 
 async function buffered(response: Response): Promise<Response> {

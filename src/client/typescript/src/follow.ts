@@ -4,7 +4,7 @@ import { Credential, type Secret } from "./credential.ts"
 import { isMissing, isTransient, RestartError, WeirError, type RestartReason } from "./errors.ts"
 import { formatOf, fromBase64, type Format } from "./messages.ts"
 import { defined, streamPath } from "./names.ts"
-import { asRestart, checkStart, offsetParameter, UNCACHED, type Batch, type ReadOptions } from "./read.ts"
+import { asRestart, checkStart, offsetParameter, startOf, UNCACHED, type Batch, type ReadOptions } from "./read.ts"
 import { eventsOf, isEventStream, isOffline, pauseBeforeRetry } from "./reading.ts"
 import { isPermanent, retryAfterMs } from "./repeat.ts"
 import { backoffMs, MAX_BACKOFF_MS, onAbort, settlesWithin } from "./time.ts"
@@ -59,7 +59,7 @@ export async function* followWithIdleBatches<T>(
   try {
     for (;;) {
       const next = batches.next()
-      while (!(await settlesWithin(idleMs, next))) yield { ...position, messages: [], closed: false, abandoned: false }
+      while (!(await settlesWithin(idleMs, next))) yield { ...position, start: position.offset, messages: [], closed: false, abandoned: false }
       const { done, value } = await next
       if (done) return
       position = { offset: value.offset, incarnation: value.incarnation, upToDate: value.upToDate }
@@ -160,6 +160,7 @@ async function* readLive<T>(
     checkStart(name, offset, response.headers)
     const format = formatOf(contentType)
     let messages: T[] = []
+    let start = startOf(offset, response.headers)
     for await (const { event, data } of eventsOf(reader)) {
       if (event === "data") {
         messages = messages.concat(decodeEvent<T>(format, data))
@@ -167,6 +168,7 @@ async function* readLive<T>(
         const control: Control = JSON.parse(data)
         yield {
           messages,
+          start: start ?? control.streamNextOffset,
           offset: control.streamNextOffset,
           incarnation: response.headers.get("stream-incarnation") ?? "",
           upToDate: control.upToDate ?? false,
@@ -174,6 +176,7 @@ async function* readLive<T>(
           abandoned: control.abandoned ?? false,
         }
         messages = []
+        start = control.streamNextOffset
       }
     }
   } finally {

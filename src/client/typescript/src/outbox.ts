@@ -6,10 +6,11 @@ import { closedError, hasType, isMissing, isTransient } from "./errors.ts"
 import { IdleWatch } from "./idle.ts"
 import { Encoder, formatOf, join, type Encoded, type Format } from "./messages.ts"
 import { Detour } from "./nodes.ts"
+import { producerHeaders, producerOf, requireUnusedEpoch, type Producer } from "./producer.ts"
 import { positionOf, type StreamInfo } from "./read.ts"
 import type { Sender } from "./sender.ts"
 import { warnOnce } from "./warn.ts"
-import { append, randomId, type Position } from "./write.ts"
+import { bodyOf, post, type Position } from "./write.ts"
 import type { WriterOptions } from "./writer.ts"
 
 /** A batch ends at this size, in bytes or characters. A larger message is sent alone. */
@@ -47,6 +48,8 @@ export class Outbox {
   readonly #stream: StreamInfo
   readonly #format: Format
   readonly #encoder: Encoder
+  readonly #producer: Producer
+  readonly #isFenced: boolean
   readonly #template: Template
   readonly #source: Source
   readonly #idle: IdleWatch
@@ -71,11 +74,13 @@ export class Outbox {
   #farewell: Promise<void> | undefined
 
   /** `onEnd` is called when it has nothing more to send. */
-  constructor(caller: Caller, sender: Sender, { name, stream, createdAt }: Opening, options: WriterOptions, onEnd: () => void) {
+  constructor(caller: Caller, sender: Sender, { name, stream, createdAt }: Opening, producer: Producer, options: WriterOptions, onEnd: () => void) {
     this.#caller = caller
     this.#sender = sender
     this.#name = name
     this.#stream = stream
+    this.#producer = producer
+    this.#isFenced = Boolean(options.fence)
     this.#format = formatOf(stream.contentType)
     this.#encoder = new Encoder(this.#format)
     this.#offset = stream.offset
@@ -87,8 +92,7 @@ export class Outbox {
     this.#template = new Template("POST", name, {
       "content-type": stream.contentType,
       "stream-incarnation": stream.incarnation,
-      "producer-id": options.fence === undefined ? randomId() : encodeURIComponent(options.fence),
-      "producer-epoch": options.fence === undefined ? 0 : newEpoch(),
+      ...producerHeaders(producer),
     })
     const detour = new Detour()
     this.#idle = new IdleWatch(sender, name, stream, {
@@ -250,7 +254,8 @@ export class Outbox {
     return this.#queue.splice(0, count)
   }
 
-  #acknowledge({ steps, cutAt }: Batch, { headers }: Result): void {
+  #acknowledge({ steps, cutAt, body }: Batch, { status, headers }: Result): void {
+    if (this.#sequence === 0) requireUnusedEpoch(this.#producer, this.#name, body !== undefined, status, new Headers(headers))
     // `Headers` are slow to build, so `positionOf` only gets to report a missing offset.
     const tail = headers?.["stream-next-offset"] ?? positionOf(new Headers(headers)).offset
     this.#offset = headers?.["weir-end-offset"] ?? tail
@@ -290,8 +295,11 @@ export class Outbox {
     const { contentType, incarnation } = this.#stream
     const expectedOffset = this.#sequence === 0 ? this.#expectedOffset : undefined
     const options = { contentType, incarnation, expectedOffset, close: true }
+    // A fence applies to this write too, so it then takes the place of the refused batch.
+    const producer = this.#isFenced ? producerHeaders(this.#producer, this.#sequence) : producerHeaders(await producerOf({}), 0)
+    const response = await post(this.#caller, this.#name, bodyOf(contentType, [this.#errorMessage]), options, producer).catch(() => undefined)
     // The first error is the one to report.
-    await append(this.#caller, this.#name, [this.#errorMessage], options).catch(() => this.#warnIfLeftOpen())
+    if (!response?.headers.has("stream-closed")) this.#warnIfLeftOpen()
   }
 
   #stop(): void {
@@ -303,9 +311,4 @@ export class Outbox {
 /** Whether the stream has ended, or belongs to another writer. */
 function hasLostStream(error: unknown): boolean {
   return isMissing(error) || hasType(error, "stream-closed", "incarnation-mismatch", "offset-mismatch", "producer-fenced")
-}
-
-/** Grows with the time. Under the same epoch, Weir would take the batches of one writer for repetitions of another's. */
-function newEpoch(): number {
-  return Date.now() * 1000 + Math.floor(Math.random() * 1000)
 }

@@ -8,6 +8,8 @@ import type { Position } from "./write.ts"
 /** Messages in order, and the position after them. Pass its `offset` to a read that continues. */
 export interface Batch<T> extends Position {
   messages: T[]
+  /** The offset before the first message. It may be `-1` at the stream's beginning. */
+  start: string
   /** Whether these were the last messages so far. */
   upToDate: boolean
   /** Whether the stream ends here for good. */
@@ -33,13 +35,16 @@ export interface PageOptions {
   incarnation?: string
   /** The most messages on a page. 100 by default. */
   size?: number
+  /** Limits a page to about this size. It has at least one message. */
+  maxBytes?: number
   signal?: AbortSignal
 }
 
-/** Messages in order, and the offset at which they begin. */
+/** Messages in order, and the offsets at which they begin and end. */
 export interface Page<T> {
   messages: T[]
   start: string
+  end: string
   incarnation: string
 }
 
@@ -125,6 +130,14 @@ export function checkStart(name: string, offset: string, headers: Headers): void
   if (offset === "snapshot" && !headers.has("stream-snapshot-offset")) throw new RestartError("snapshot-trimmed", name)
 }
 
+/** Where the messages of a read from `offset` begin. With `now`, only their end tells, so there is no result. */
+export function startOf(offset: string, headers: Headers): string | undefined {
+  if (offset === "now") return undefined
+  const oldest = headers.get("stream-earliest-offset") ?? "-1"
+  const named: Record<string, string> = { "-1": oldest, [BEGINNING]: oldest, snapshot: headers.get("stream-snapshot-offset") ?? oldest }
+  return headers.get("stream-start-offset") ?? named[offset] ?? offset
+}
+
 async function get(connection: Connection, name: string, path: string, options: ReadOptions): Promise<Response> {
   const headers = defined({ "stream-incarnation": options.incarnation || undefined })
   try {
@@ -142,19 +155,21 @@ export async function read<T>(
   const bodies: Uint8Array[] = []
   let { incarnation, tail } = options
   let offset = options.offset || "-1"
+  let start: string | undefined
   for (;;) {
     const path = streamPath(name, { offset: offsetParameter(offset), tail, max_bytes: options.maxBytes })
     const response = await get(connection, name, path, { offset, incarnation, signal: options.signal })
     checkStart(name, offset, response.headers)
     bodies.push(new Uint8Array(await response.arrayBuffer()))
     const info = infoOf(response.headers)
+    start ??= startOf(offset, response.headers) ?? info.offset
     offset = info.offset
     incarnation = info.incarnation
     tail = undefined
     const upToDate = response.headers.has("stream-up-to-date")
     if (upToDate || options.maxBytes !== undefined) {
       const messages = decode<T>(formatOf(info.contentType), bodies)
-      return { messages, offset, incarnation, upToDate, closed: info.closed, abandoned: info.closed && info.abandoned }
+      return { messages, start, offset, incarnation, upToDate, closed: info.closed, abandoned: info.closed && info.abandoned }
     }
   }
 }
@@ -162,16 +177,16 @@ export async function read<T>(
 export async function* pagesBackwards<T>(
   connection: Connection,
   name: string,
-  { before = "now", incarnation, size = 100, signal }: PageOptions,
+  { before = "now", incarnation, size = 100, maxBytes, signal }: PageOptions,
 ): AsyncGenerator<Page<T>, void, undefined> {
   for (;;) {
-    const path = streamPath(name, { offset: "-1", tail: size, before })
+    const path = streamPath(name, { offset: "-1", tail: size, before, max_bytes: maxBytes })
     const response = await get(connection, name, path, { incarnation, signal })
     const info = infoOf(response.headers)
     const messages = decode<T>(formatOf(info.contentType), [new Uint8Array(await response.arrayBuffer())])
     const start = response.headers.get("stream-start-offset")
     if (messages.length === 0 || start === null) return
-    yield { messages, start, incarnation: info.incarnation }
+    yield { messages, start, end: info.offset, incarnation: info.incarnation }
     before = start
     incarnation = info.incarnation
   }

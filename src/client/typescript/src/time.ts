@@ -60,10 +60,7 @@ export class Watchdog {
    * count, so a reader may be slow.
    */
   async limit<T>(ms: number, promise: Promise<T>): Promise<T> {
-    const timer = setTimeout(() => {
-      this.hasFired = true
-      this.#abort(new Error(`the other side was silent for ${Math.round(ms)} ms`))
-    }, ms)
+    const timer = setTimeout(() => this.fire(ms), ms)
     try {
       return await new Promise<T>((resolve, reject) => {
         this.#rejectWait = reject
@@ -83,6 +80,11 @@ export class Watchdog {
       reader.cancel(error).catch(() => {})
       throw error
     }
+  }
+
+  fire(silentMs: number): void {
+    this.hasFired = true
+    this.#abort(new Error(`the other side was silent for ${Math.round(silentMs)} ms`))
   }
 
   end(): void {

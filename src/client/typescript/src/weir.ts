@@ -9,6 +9,8 @@ import { head, pagesBackwards, positionOf, read } from "./read.ts"
 import type { Batch, Page, PageOptions, ReadOptions, StreamInfo } from "./read.ts"
 import { Replies } from "./replies/index.ts"
 import { Webhooks, type Wake, type WebhookOptions } from "./webhooks.ts"
+import { Workers } from "./worker/index.ts"
+import type { Handler, ReceiverOptions, WebhookReceiver, WorkOptions } from "./worker/options.ts"
 import { append, put, remove, trim } from "./write.ts"
 import type { AppendOptions, Conditions, CreateOptions, Position } from "./write.ts"
 import type { Writer, WriterOptions } from "./writer.ts"
@@ -26,12 +28,14 @@ export class Weir {
   /** Replies of any JSON events, which a page reads as server-sent events, and can resume and stop at any backend. */
   readonly replies: Replies
   readonly #webhooks: Webhooks
+  readonly #workers: Workers
 
   constructor(options: ConnectionOptions) {
     this.connection = new Connection(checked(options))
     this.writers = new Writers(this.connection)
     this.replies = new Replies(this)
     this.#webhooks = new Webhooks(this.connection)
+    this.#workers = new Workers(this.connection, this.#webhooks)
   }
 
   /**
@@ -139,16 +143,31 @@ export class Weir {
     return streamPath(name, { link })
   }
 
+  /**
+   * Passes each message of the streams that match `pattern` to `handler`, at least once and in its stream's order. All processes
+   * that use the same `name` share the streams, and Weir remembers how far they are. It runs until its `signal` aborts or the client
+   * disconnects, and rejects only after a refusal, such as 401.
+   */
+  async work<T = unknown>(name: string, pattern: string, handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
+    return this.#workers.work(name, pattern, handler, checked(options))
+  }
+
+  /** Like `work`, for a host that runs only during requests. Weir posts to `url` when there is work: serve the result there. */
+  async receiver<T = unknown>(name: string, pattern: string, handler: Handler<T>, options: ReceiverOptions): Promise<WebhookReceiver> {
+    return this.#workers.receiver(name, pattern, handler, checked(options))
+  }
+
   /** Returns the body of a subscription's webhook. Rejects any other request with `invalid-webhook`. */
   verifyWebhook(request: Request, options: WebhookOptions): Promise<Wake> {
     return this.#webhooks.verify(request, options)
   }
 
   /**
-   * Call it before the process exits. It interrupts the running replies, and ends the open writers as an exception would. Rejects
-   * if their queued messages cannot be stored.
+   * Call it before the process exits. It stops the workers and waits for their handlers, interrupts the running replies, and ends
+   * the open writers as an exception would. Rejects if their queued messages cannot be stored.
    */
   async disconnect(): Promise<void> {
+    await this.#workers.stopAll()
     await this.replies.drain({ timeoutMs: 0 })
     await this.writers.abortAll()
   }

@@ -1,8 +1,9 @@
 // Writes of one request each.
 import type { Calls, Connection } from "./connection.ts"
-import { isMissing, WeirError } from "./errors.ts"
+import { hasType, isMissing, WeirError } from "./errors.ts"
 import { Encoder, formatOf, join, JSON_TYPE, type Encoded } from "./messages.ts"
 import { defined, streamPath, type Query } from "./names.ts"
+import { producerHeaders, producerOf, requireUnusedEpoch, type FenceOptions } from "./producer.ts"
 import { positionOf, requireHead } from "./read.ts"
 
 /** The `offset` is enough to continue a read. The `incarnation` keeps a write from reaching another stream of the same name. */
@@ -31,15 +32,19 @@ export interface CreateOptions<T = unknown> {
   startTimeoutSeconds?: number
   retainBytes?: number
   retainSeconds?: number
-  /** Begins with the messages of another stream, up to an offset or to its tail. */
-  fork?: { source: string; offset?: string }
+  /** Begins with the messages of another stream, up to an offset or to its tail. `subOffset` adds so many JSON messages, or else bytes. */
+  fork?: { source: string; offset?: string; subOffset?: number }
   /** The first messages. If the stream exists and began with others, `create` fails with `stream-exists`. */
   messages?: readonly T[]
   closed?: boolean
+  /** Fails with `stream-exists` if the stream exists, even with the same options. */
+  exclusive?: boolean
   signal?: AbortSignal
 }
 
-interface MessageOptions extends Conditions {
+interface MessageOptions extends Conditions, FenceOptions {
+  /** A later append to the stream with the same key stores nothing, whatever its messages. So it may be repeated after a crash. */
+  key?: string
   /** The stream's. `application/json` by default. */
   contentType?: string
   /** Marks the messages as the stream's snapshot. `expectedOffset` must be the offset up to which they sum up the stream. */
@@ -50,7 +55,7 @@ interface MessageOptions extends Conditions {
 
 export type AppendOptions = MessageOptions & ({ snapshot?: false } | { expectedOffset: string })
 
-function bodyOf(contentType: string, messages: readonly unknown[]): Encoded | undefined {
+export function bodyOf(contentType: string, messages: readonly unknown[]): Encoded | undefined {
   if (!Array.isArray(messages)) throw new TypeError("messages must be an array")
   const format = formatOf(contentType)
   const encoder = new Encoder(format)
@@ -62,12 +67,6 @@ function bodyOf(contentType: string, messages: readonly unknown[]): Encoded | un
 
 export function conditionHeaders({ incarnation, expectedOffset }: Conditions): Query {
   return { "stream-incarnation": incarnation, "stream-expected-offset": expectedOffset }
-}
-
-/** Pages without TLS lack `crypto.randomUUID`. */
-export function randomId(): string {
-  const bytes = crypto.getRandomValues(new Uint8Array(16))
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("")
 }
 
 export async function put(connection: Calls, name: string, options: CreateOptions): Promise<Response> {
@@ -84,9 +83,22 @@ export async function put(connection: Calls, name: string, options: CreateOption
     "weir-retain-seconds": options.retainSeconds,
     "stream-forked-from": fork && streamPath(fork.source),
     "stream-fork-offset": fork?.offset,
+    "stream-fork-sub-offset": fork?.subOffset,
     "stream-closed": options.closed,
+    "if-none-match": options.exclusive ? "*" : undefined,
   })
-  return connection.call({ method: "PUT", path: streamPath(name), headers, body, signal })
+  try {
+    return await connection.call({ method: "PUT", path: streamPath(name), headers, body, signal, isIdempotent: true })
+  } catch (error) {
+    throw options.exclusive && hasType(error, "precondition-failed", "stream-exists") ? existsError(name, error) : error
+  }
+}
+
+/** After an attempt without a response, the stream that an exclusive create finds may be its own. */
+function existsError(name: string, cause: WeirError): WeirError {
+  const { status, headers, isOutcomeUnknown } = cause
+  if (!isOutcomeUnknown) return new WeirError("stream-exists", `the stream ${name} exists`, { status, headers, cause })
+  return new WeirError("outcome-unknown", `the stream ${name} exists, but an attempt without a response may have created it`, { isOutcomeUnknown, cause })
 }
 
 export async function append(
@@ -98,21 +110,26 @@ export async function append(
   if (options.snapshot && !options.expectedOffset) {
     throw new TypeError("a snapshot needs expectedOffset, the offset of the read that it sums up, or it could hide another writer's message")
   }
-  const contentType = options.contentType ?? JSON_TYPE
-  const body = bodyOf(contentType, messages)
-  // As a producer of its own, it can be repeated.
-  const producer = body ? { "producer-id": randomId(), "producer-epoch": 0, "producer-seq": 0 } : {}
-  const headers = defined({
-    ...conditionHeaders(options),
-    ...producer,
-    "content-type": contentType,
-    "weir-snapshot": options.snapshot,
-    "stream-closed": options.close,
-  })
-  const response = await connection.call({ method: "POST", path: streamPath(name), headers, body, signal: options.signal })
+  const body = bodyOf(options.contentType ?? JSON_TYPE, messages)
+  const producer = await producerOf(options)
+  // A close can be repeated without a producer.
+  const needsProducer = body !== undefined || Boolean(options.fence)
+  const response = await post(connection, name, body, options, needsProducer ? producerHeaders(producer, 0) : {})
+  requireUnusedEpoch(producer, name, body !== undefined, response.status, response.headers)
   const tail = positionOf(response.headers)
   // After a repeated write, the tail may be further on. A next write that expected it would overlook the messages in between.
   return { ...tail, offset: response.headers.get("weir-end-offset") ?? tail.offset }
+}
+
+export function post(connection: Calls, name: string, body: Encoded | undefined, options: MessageOptions, producer: Query): Promise<Response> {
+  const headers = defined({
+    ...conditionHeaders(options),
+    ...producer,
+    "content-type": options.contentType ?? JSON_TYPE,
+    "weir-snapshot": options.snapshot,
+    "stream-closed": options.close,
+  })
+  return connection.call({ method: "POST", path: streamPath(name), headers, body, signal: options.signal })
 }
 
 export async function trim(connection: Connection, name: string, before: string, conditions: Conditions): Promise<string> {

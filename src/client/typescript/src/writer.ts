@@ -1,8 +1,9 @@
 // The application's handle of an outbox.
 import type { Outbox } from "./outbox.ts"
+import type { FenceOptions } from "./producer.ts"
 import type { CreateOptions, Position } from "./write.ts"
 
-export interface WriterOptions {
+export interface WriterOptions extends FenceOptions {
   /** Creates the stream with these options, unless it exists. An existing stream keeps its own, and does not get the `messages`. */
   create?: CreateOptions
   /** Fails with `incarnation-mismatch` if the stream was replaced. */
@@ -14,8 +15,6 @@ export interface WriterOptions {
    * a refused batch or `disconnect`, or once nothing refers to the writer.
    */
   errorMessage?: unknown
-  /** Writers of a stream with the same fence, such as a job's id, never interleave. Once one has written, earlier ones fail with `producer-fenced`. */
-  fence?: string
 }
 
 /**

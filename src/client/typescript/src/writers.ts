@@ -5,6 +5,7 @@ import { closedError, hasType, isMissing } from "./errors.ts"
 import { formatOf, JSON_TYPE } from "./messages.ts"
 import { streamPath } from "./names.ts"
 import { Outbox, type Opening } from "./outbox.ts"
+import { producerOf } from "./producer.ts"
 import { infoOf, requireHead } from "./read.ts"
 import { Routes } from "./routes.ts"
 import { isolatesRequests } from "./runtime.ts"
@@ -31,9 +32,10 @@ export class Writers {
   /** The caller must end it. */
   async openOutbox(name: string, options: WriterOptions, intervalMs = this.#connection.sendIntervalMs): Promise<Outbox> {
     const caller = new Caller(this.#connection)
+    const producer = await producerOf({ fence: options.fence, epoch: options.epoch })
     const opening = await caller.examine(streamPath(name), () => openStream(caller, name, options))
     this.#connection.hasOneIdentity &&= caller.mayShare
-    const outbox = new Outbox(caller, this.#sender(caller, intervalMs), opening, options, () => this.#forget(outbox))
+    const outbox = new Outbox(caller, this.#sender(caller, intervalMs), opening, producer, options, () => this.#forget(outbox))
     // Where requests are isolated, a writer ends with its request, and no other may touch it.
     if (!isolatesRequests()) this.#outboxes.add(outbox)
     return outbox
@@ -101,7 +103,7 @@ async function createStream(caller: Caller, name: string, create: CreateOptions)
     const stream = { ...infoOf(headers), ttlSeconds: create.ttlSeconds }
     return status === 201 ? { name, stream, createdAt } : undefined
   } catch (conflict) {
-    if (!hasType(conflict, "stream-exists")) throw conflict
+    if (create.exclusive || !hasType(conflict, "stream-exists")) throw conflict
     const stream = await requireHead(caller, name, create).catch((error) => Promise.reject(isMissing(error) ? conflict : error))
     const contentType = create.contentType ?? (create.fork ? stream.contentType : JSON_TYPE)
     if (!stream.closed && formatOf(contentType) !== formatOf(stream.contentType)) throw conflict

@@ -1,9 +1,9 @@
 // Runs the model, and turns its chunks into those that a reply stores.
 import type { UIMessage, UIMessageChunk } from "ai"
+import { randomId } from "../producer.ts"
 import type { Draft } from "../replies/draft.ts"
 import { onAbort, settlesWithin, sleep } from "../time.ts"
 import { warnOnce } from "../warn.ts"
-import { randomId } from "../write.ts"
 import { continued, type RespondOptions } from "./options.ts"
 
 /** After an abort, the model's stream has so long to end by itself. The SDK's callbacks learn of the abort only that way. */
