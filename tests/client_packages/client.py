@@ -350,7 +350,18 @@ next(suspended := tokens())
 def load_tests(loader, tests, _):
     tests.addTests(
         loader.loadTestsFromNames(
-            ["calls", "credentials", "defaults", "events", "replies", "connections", "sender", "threads", "outages"]
+            [
+                "calls",
+                "credentials",
+                "defaults",
+                "events",
+                "replies",
+                "connections",
+                "sender",
+                "threads",
+                "workers",
+                "outages",
+            ]
         )
     )
     return tests

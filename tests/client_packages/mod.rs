@@ -1,7 +1,9 @@
 //! The client packages, built and installed outside the checkout, against three nodes with authentication.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -40,6 +42,7 @@ impl Fixture {
             ["--auth-jwt-secret-file", &secret_file],
             ["--auth-jwt-leeway", "0s"],
             ["--webhook-networks", "loopback"],
+            ["--stream-roots", "teams/*"],
         ];
         // The kit waits for a new cluster without a token.
         let mut cluster = Cluster::start(&[]);
@@ -90,7 +93,18 @@ fn typescript_project(set: &str) -> packages::Project {
             fs::copy(entry.path(), project.path().join(entry.file_name())).unwrap();
         }
     }
+    let host = tests_dir().join("client_packages/shared/host.mjs");
+    fs::copy(host, project.path().join("host.mjs")).unwrap();
     project
+}
+
+/// Runs the cases that both packages share. `node` makes their command, and `host` is that of the program with the package.
+fn run_shared_cases(node: impl Fn() -> Command, host: &[&OsStr]) {
+    for script in ["options.mjs", "workers.mjs"] {
+        run(node()
+            .arg(tests_dir().join("client_packages/shared").join(script))
+            .args(host));
+    }
 }
 
 /// Tests the TypeScript package in a runtime, whose `flags` precede a script.
@@ -125,6 +139,10 @@ fn test_typescript(set: &str, runtime: &Path, flags: &[&str]) {
         .arg("runtime.mjs")
         .arg(runtime)
         .args(flags));
+    let mut host = vec![runtime.as_os_str()];
+    host.extend(flags.iter().map(OsStr::new));
+    host.push(OsStr::new("host.mjs"));
+    run_shared_cases(|| in_project(Path::new("node")), &host);
     use_oldest_sdk(project.path());
     run(in_project(runtime).args(flags).arg("parity.mjs"));
 }
@@ -191,7 +209,8 @@ fn store_more(mut writers: Program) -> Program {
     writers
 }
 
-fn test_python(interpreter: &str) {
+/// The shared cases run with one of the two classes, which `class` names for `host.py`.
+fn test_python(interpreter: &str, class: &str) {
     let (_, python) = packages::python_on(interpreter, "client_packages");
     let site = packages::python_client(&python);
     let here = tests_dir().join("client_packages");
@@ -205,15 +224,22 @@ fn test_python(interpreter: &str) {
     let mut test = command(&python);
     test.arg("-B").arg(here.join("client.py")).env("PROXIES", proxies);
     test.env("WEIR", binary());
-    run(test.env("PYTHONPATH", site.path()).envs(variables));
+    run(test.env("PYTHONPATH", site.path()).envs(variables.clone()));
+    let node = || {
+        let mut node = command("node");
+        node.env("PYTHONPATH", site.path()).envs(variables.clone());
+        node
+    };
+    let host = here.join("shared/host.py");
+    run_shared_cases(node, &[python.as_os_str(), host.as_os_str(), OsStr::new(class)]);
 }
 
 #[test]
 fn python_client_works_on_oldest_python() {
-    test_python("python-oldest");
+    test_python("python-oldest", "blocking");
 }
 
 #[test]
 fn python_client_works_on_newest_python() {
-    test_python("python-newest");
+    test_python("python-newest", "async");
 }

@@ -32,6 +32,7 @@ export async function startProxy(node, choose, random = seeded(Number(process.en
     const fault = choose(request, body)
     proxy.counts[fault] = (proxy.counts[fault] ?? 0) + 1
     if (fault === "503") return response.writeHead(503).end("no upstream")
+    if (fault === "413") return response.writeHead(413).end("too large")
     if (["drop request", "cut request", "late request"].includes(fault)) response.destroy()
     if (fault === "drop request") return
     // It arrives after its repetition, and perhaps after later requests.

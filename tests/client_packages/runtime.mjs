@@ -568,6 +568,56 @@ describe("the runtime", { concurrency: true }, () => {
     await run(program, { nodes })
   })
 
+  test("a large message leaves a silent node as soon as a small one, but waits for a slow upload", async () => {
+    async function program({ Weir, useVirtualTime, nodes }) {
+      const pass = useVirtualTime()
+      const never = new Promise(() => {})
+      const after = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
+      /** How long a message of 3 MB takes, if each request waits for `delay`. */
+      async function durationWith(delay) {
+        async function fetch(url, { method }) {
+          await delay(method, url.startsWith(nodes[0]))
+          return new Response(null, { headers: { "stream-next-offset": "1" } })
+        }
+        const began = performance.now()
+        const appended = new Weir({ nodes, fetch }).append("large", ["x".repeat(3_000_000)], { incarnation: "1" })
+        const [duration] = await Promise.all([appended.then(() => performance.now() - began), pass(300_000)])
+        return duration
+      }
+      assert.equal(await durationWith((_, isFirstNode) => isFirstNode && never), 5000)
+      assert.equal(await durationWith((method) => after(method === "POST" ? 50_000 : 3000)), 50_000)
+      const freezesAt = performance.now() + 20_000
+      assert.equal(await durationWith((method, isFirstNode) => isFirstNode && (method === "POST" || performance.now() > freezesAt) && never), 25_000)
+      // The upload fills the link, so that no probe gets through.
+      assert.ok((await durationWith((method) => (method === "POST" ? after(50_000) : never))) < 70_000)
+    }
+    await run(program, { nodes })
+  })
+
+  test("a worker's takes grow while its handler is fast, and its program ends with it", async () => {
+    async function program({ Weir, nodes }) {
+      const sizes = []
+      let [left, handled] = [3000, 0]
+      // However busy the machine is, the handler takes no time.
+      performance.now = () => 0
+      async function fetch(url, { body }) {
+        const request = JSON.parse(body)
+        if (url.endsWith("/bulk")) {
+          const lines = request.map((_, item) => `${JSON.stringify({ item, status: 200, json: [1], offsets: ["1"] })}\n`)
+          return new Response(lines.join(""), { headers: { "content-type": "application/x-ndjson" } })
+        }
+        await new Promise((resolve) => setTimeout(resolve))
+        const streams = Array.from({ length: Math.min(left, request.max_streams ?? 0) }, () => ({ path: `${left--}`, offset: "0", attempt: 1 }))
+        if (streams.length > 0) sizes.push(streams.length)
+        return Response.json({ id: "fast", streams, lost: [], idle: left === 0 })
+      }
+      await new Weir({ nodes, fetch }).work("fast", "*", () => handled++, { untilIdle: true })
+      assert.equal(handled, 3000)
+      assert.ok(sizes.length < 20 && Math.max(...sizes) === 1000, String(sizes))
+    }
+    await run(program, { nodes })
+  })
+
   test("a large bulk request of keep-alives leaves a frozen node within the writer timeout", async () => {
     async function program({ Weir, sharing, useVirtualTime, nodes }) {
       const pass = useVirtualTime()
