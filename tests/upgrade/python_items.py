@@ -6,7 +6,7 @@ import inspect
 import re
 from collections.abc import Callable, Coroutine, Iterator
 from types import ModuleType, UnionType
-from typing import Any, Literal, Union, get_args, get_origin, get_type_hints, is_typeddict
+from typing import Any, Literal, Protocol, Union, get_args, get_origin, get_type_hints, is_typeddict
 
 Fact = tuple[str, str]
 # The special methods that programs call, most of them through syntax.
@@ -41,6 +41,8 @@ def _class(path: str, item: Any, package: ModuleType) -> Iterator[Fact]:
             yield from ((f"{path}.{name}", "attribute") for name in assigned)
     for name, member in inspect.getmembers(item):
         if name.startswith("_") and not SPECIAL.fullmatch(name):
+            continue
+        if name == "__init__" and Protocol in item.__bases__:
             continue
         if isinstance(member, property):
             yield f"{path}.{name}", "attribute"

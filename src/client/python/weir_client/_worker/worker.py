@@ -6,6 +6,7 @@ import time
 from functools import partial
 from typing import Literal
 
+from .._bulk import MAX_ITEMS
 from .._connection import Connection, log
 from .._credential import writer_loop
 from .._errors import MISSING, WeirError, is_transient
@@ -104,7 +105,8 @@ class Worker:
         waits = False
         failures = 0
         while not self.is_stopping:
-            if self._unfinished >= self.places.count:
+            # If reports are what is slow, more streams would only wait for them, until their leases end.
+            if self._unfinished >= self.places.count or len(self._tasks) - self._unfinished > MAX_ITEMS:
                 self._may_have_room.clear()
                 await self._may_have_room.wait()
                 continue
@@ -143,8 +145,12 @@ class Worker:
             self._unfinished += 1
             task = asyncio.create_task(self._process(self.leases.add(stream, sent_at), read, taken["fence"]))
             self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            task.add_done_callback(self._forget)
         return taken
+
+    def _forget(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        self._may_have_room.set()
 
     async def _process(self, lease: Lease, read: asyncio.Future[Messages] | None, fence: str) -> None:
         stream = self._subscription.name_of(lease.taken)

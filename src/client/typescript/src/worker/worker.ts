@@ -1,4 +1,5 @@
 // Takes streams, gives each a turn, and gives it back.
+import { MAX_ITEMS } from "../bulk.ts"
 import { hasType, isMissing, isTransient } from "../errors.ts"
 import { afterThisTurn } from "../runtime.ts"
 import { backoffMs, sleep } from "../time.ts"
@@ -86,7 +87,8 @@ export class Worker implements Crew {
     const longestWaitMs = Math.floor(Math.min(until === "stopped" ? WAIT_MS : SHORT_WAIT_MS, subscription.leaseMs / 4))
     let waits = false
     for (let failures = 0; !this.isStopping; ) {
-      if (this.#unfinished >= this.places.count) {
+      // If reports are what is slow, more streams would only wait for them, until their leases end.
+      if (this.#unfinished >= this.places.count || this.#tasks.size - this.#unfinished > MAX_ITEMS) {
         await new Promise<void>((resolve) => (this.#wake = resolve))
         continue
       }
@@ -116,7 +118,10 @@ export class Worker implements Crew {
     const reads = this.isStopping ? [] : readAll(this.#subscription, streams, signal)
     for (const [index, taken] of streams.entries()) {
       this.#unfinished++
-      const task = this.#process(this.leases.add(taken, sentAt), reads[index], fence).then(() => void this.#tasks.delete(task))
+      const task = this.#process(this.leases.add(taken, sentAt), reads[index], fence).then(() => {
+        this.#tasks.delete(task)
+        this.#wake()
+      })
       this.#tasks.add(task)
     }
     return { count: streams.length, idle }
