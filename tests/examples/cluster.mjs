@@ -9,13 +9,12 @@ import { announceFault } from "../kit/node/cluster.mjs"
 import { listen } from "../kit/node/ports.mjs"
 import { startModel } from "./model.mjs"
 import { ask, basePort, blocks, home, openChat, replyGrows, run, shows, start, until } from "./reader.mjs"
+import { createTokens, hookPort, startAgent, startReceiver, workFor } from "./workers.mjs"
 
 const [, startNodes, , , , killNode] = blocks("getting-started.md", "sh")
 const startChat = blocks("application.md", "sh").at(-1)
-const [, firstOrder, createTokens] = blocks("examples/README.md", "sh")
 const nodes = [0, 10, 20].map((step) => `https://127.0.0.1:${basePort + step}`)
 const trust = { WEIR_CA: "certs/ca.crt", NODE_EXTRA_CA_CERTS: "certs/ca.crt" }
-const hookPort = basePort + 25
 
 /** Runs commands on the third node, which is never killed. */
 const operator = (script) =>
@@ -26,84 +25,68 @@ const operator = (script) =>
     WEIR_TOKEN_FILE: "operator.token",
   })
 
-const webhookWorker = (variables) =>
-  start(`npm run webhook-worker ${nodes.join(" ")}`, {
-    ...trust,
-    WEIR_TOKEN_FILE: "audit.token",
-    PORT: hookPort,
-    ...variables,
-  })
-const pullWorker = () =>
-  start(`"$PYTHON" pull_worker.py ${nodes.join(" ")}`, {
-    ...trust,
-    WEIR_TOKEN_FILE: "billing.token",
-  })
+const work = workFor(operator)
+const show = async (id) => JSON.parse(await operator(`weir subscription show ${id} --json`))
 
-let model, workers, page, signed
+let model, receiver, agent, page, signed
 
-const workersPrint = (pattern) => Promise.all(workers.map((worker) => worker.prints(pattern)))
 const post = async (signature, body) =>
   (await fetch(`http://127.0.0.1:${hookPort}`, { method: "POST", headers: { "Webhook-Signature": signature }, body }))
     .status
 
 async function acknowledged() {
-  for (const id of ["audit", "billing"]) {
-    await until(async () => {
-      const { condition, streams } = JSON.parse(await operator(`weir subscription show ${id} --json`))
-      return condition === "idle" && streams.every((stream) => stream.acked_offset === stream.tail_offset)
-    })
-  }
+  for (const id of ["totals-1", "agent"]) await until(async () => (await show(id)).condition === "idle")
 }
 
 before(async () => {
   model = await startModel()
   await start(`${startNodes} --base-port ${basePort} --auth-jwt-leeway 0s`).prints(`weir: listening on ${nodes[2]}`)
   await operator(createTokens)
-  workers = [webhookWorker(), pullWorker()]
+  receiver = startReceiver(nodes, trust)
+  agent = startAgent(nodes, trust)
   page = await openChat(start(startChat, { PORT: 0, ...model.variables }))
-  await workersPrint(/Waiting for orders/)
+  await receiver.prints(/Webhooks on/)
 })
 
-test("the workers handle and acknowledge orders", async () => {
-  await operator(firstOrder)
-  await operator(firstOrder.replaceAll("orders/7", "'orders/café 100%'"))
-  await workersPrint(/^orders\/7 {"item": ?"tea"}$/m)
-  await workersPrint(/^orders\/café 100% {"item": ?"tea"}$/m)
+test("the workers handle and acknowledge orders and questions", async () => {
+  await Promise.all([work.give("7"), work.give("café 100%")])
+  await work.isDone("7", 1)
+  await work.isDone("café 100%", 1)
   await acknowledged()
 })
 
-test("the webhook worker refuses unsigned, altered and foreign wakes", async () => {
-  const receiver = createServer(async (request, response) => {
+test("the receiver refuses unsigned, altered and foreign wakes", async () => {
+  const other = createServer(async (request, response) => {
     signed = { signature: request.headers["webhook-signature"], body: await text(request) }
     response.setHeader("Connection", "close").end(`{"done":true}`)
   })
-  const port = await listen(receiver)
+  const port = await listen(other)
   const url = `http://127.0.0.1:${port}`
   await operator(`weir subscription create other --pattern 'other/*' --webhook ${url}`)
-  await operator(firstOrder.replaceAll("orders/", "other/"))
+  await operator("weir stream create other/7 --content-type application/json && weir stream append other/7 1")
   const { signature, body } = await until(() => signed)
 
   assert.equal(await post(signature, body), 403)
-  assert.equal(await post(signature, body.replace(`"other"`, `"audit"`)), 401)
+  assert.equal(await post(signature, body.replace(`"other"`, `"totals-1"`)), 401)
   assert.equal(await post(signature.replace("kid=", "kid=x"), body), 401)
   assert.equal(await post("", body), 401)
 })
 
-test("the webhook worker refuses a signature after five minutes", async () => {
-  await workers[0].kill()
+test("the receiver refuses a signature after five minutes", async () => {
+  await receiver.kill()
   writeFileSync(join(home, "later.cjs"), "const now = Date.now; Date.now = () => now() + 301_000")
-  workers[0] = webhookWorker({ NODE_OPTIONS: "--require ./later.cjs" })
-  await workersPrint(/Waiting for orders/)
+  receiver = startReceiver(nodes, { ...trust, NODE_OPTIONS: "--require ./later.cjs" })
+  await receiver.prints(/Webhooks on/)
   assert.equal(await post(signed.signature, signed.body), 401)
 })
 
-test("restarted workers get exactly what they missed", async () => {
-  await Promise.all(workers.map((worker) => worker.kill()))
-  await operator("weir stream append orders/7 2")
-  workers = [webhookWorker(), pullWorker()]
-  await workersPrint(/^orders\/7 2$/m)
+test("restarted workers catch up", async () => {
+  await Promise.all([receiver.kill(), agent.kill()])
+  await work.give("7")
+  receiver = startReceiver(nodes, trust)
+  agent = startAgent(nodes, trust)
+  await work.isDone("7", 2)
   await acknowledged()
-  for (const { output } of workers) assert.deepEqual(output.match(/^orders.*/gm), ["orders/7 2"])
 })
 
 test("a reply survives a reload and a killed node", async () => {
@@ -138,14 +121,17 @@ test("the chat's tokens travel in bulk requests", async () => {
 })
 
 test("the workers continue without that node, and past a stream that is not JSON", async () => {
-  await operator("weir stream create orders/0 --content-type text/plain && weir stream append orders/0 tea")
-  await workersPrint(/^orders\/0: /m)
-  await operator("weir stream append orders/7 3")
-  await workersPrint(/^orders\/7 3$/m)
+  for (const stream of ["orders/0", "sessions/0"]) {
+    await operator(`weir stream create ${stream} --content-type text/plain && weir stream append ${stream} tea`)
+  }
+  await receiver.prints(/has failed at orders\/0/)
+  await agent.prints(/has failed at sessions\/0/)
+  await work.give("7")
+  await work.isDone("7", 3)
 })
 
 test("with TLS, a page holds more than six live reads", async () => {
-  const [link] = (await operator(`weir token link ${nodes[2]}/v1/stream/orders/7 --token-file audit.token`)).split("\n")
+  const [link] = (await operator(`weir token link ${nodes[2]}/v1/stream/orders/7 --token-file orders.token`)).split("\n")
   await page.evaluate((url) => {
     window.sources = Array.from({ length: 8 }, (_, n) => new EventSource(`${url}&live=sse&offset=now&n=${n}`))
   }, link)

@@ -56,6 +56,16 @@ fn chat_serves_many_users_and_examples_survive_partition() {
 }
 
 #[test]
+fn orders_take_effect_once_through_crashes() {
+    node_test("orders.mjs");
+}
+
+#[test]
+fn sessions_get_one_answer_through_killed_and_frozen_workers() {
+    node_test("sessions.mjs");
+}
+
+#[test]
 fn replies_arrive_once_through_faults() {
     require(&["nginx", "/usr/sbin/nginx"]);
     node_test("faults.mjs");

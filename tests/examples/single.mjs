@@ -156,15 +156,16 @@ test("the move from resumable-stream writes 15 lines in the backend, and only St
   for (const source of Object.values(sources)) assert.doesNotMatch(source, /weir/i, "the diffs leave out a change")
 })
 
-test("the other snippets are quoted from the chats, and no snippet is left unchecked", () => {
+test("the other snippets are quoted from the examples, and no snippet is left unchecked", () => {
   const squeeze = (code) => code.replace(/\s+/g, " ")
-  const files = globSync(["{chat,smallest,nextjs,fastapi}/**/*.{ts,tsx,py}", "agent/**/*.{js,ts,py}", "recipes/{,project/}*.{html,ts,tsx,py}", "relay-routes.ts"], { cwd: home })
+  const files = globSync(["{chat,smallest,nextjs,fastapi,orders,sessions}/**/*.{ts,tsx,py}", "agent/**/*.{js,ts,py}", "recipes/{,project/}*.{html,ts,tsx,py}", "relay-routes.ts"], { cwd: home })
   const sources = files.map((name) => squeeze(readFileSync(join(home, name), "utf8")))
-  const typeScript = ["application.md", "nextjs.md", "../../README.md"].flatMap((page) => snippets(page, "ts", 4437))
+  const typeScript = ["application.md", "nextjs.md", "event-sourcing.md", "../../README.md"].flatMap((page) => snippets(page, "ts", 4437))
   const agent = ["python", "js", "ts"].flatMap((language) => snippets("agents.md", language))
   const recipes = ["python", "js", "ts", "tsx"].flatMap((language) => snippets("frameworks.md", language))
+  const sessions = ["python", "ts", "tsx"].flatMap((language) => snippets("sessions.md", language))
   assert.ok(blocks("frameworks.md", "js")[0].split("\n").length <= 10)
-  for (const snippet of [...typeScript, ...snippets("fastapi.md", "python"), ...agent, ...recipes]) {
+  for (const snippet of [...typeScript, ...snippets("fastapi.md", "python"), ...agent, ...recipes, ...sessions]) {
     assert.ok(sources.some((source) => source.includes(squeeze(snippet))), snippet)
   }
   for (const page of ["../../README.md", ...globSync(["*.md", "*/*.md"], { cwd: docs })]) {

@@ -7,14 +7,15 @@ import { before, test } from "node:test"
 import { startModel } from "./model.mjs"
 import { ask, basePort, blocks, click, home, openChat, openTab, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
 import { startService } from "./service.mjs"
+import { createTokens, startAgent, startReceiver, workFor } from "./workers.mjs"
 
 const [startServer, startChat] = blocks("application.md", "sh")
-const [, firstOrder, createTokens] = blocks("examples/README.md", "sh")
 const node = `http://127.0.0.1:${basePort}`
 const addresses = { WEIR_URL: node, WEIR_ADMIN_URL: `http://127.0.0.1:${basePort + 2}` }
 const operator = (script) => run(script, { ...addresses, WEIR_TOKEN_FILE: "operator.token" })
+const work = workFor(operator)
 
-let model, service, backend, page, workers
+let model, service, backend, page
 
 const range = (from, to) => Array.from({ length: to - from }, (_, index) => from + index)
 const turns = (...questions) => questions.flatMap((question) => [question, `re: ${question}`])
@@ -53,12 +54,10 @@ before(async () => {
   service = await startService(basePort + 10, basePort)
   await operator(createTokens)
   backend = start(`${startChat} ${service.url}`, { ...addresses, ...model.variables, PORT: basePort + 20, REPLY_SECONDS: 15 })
-  workers = [
-    start(`npm run webhook-worker ${service.url}`, { WEIR_TOKEN_FILE: "audit.token", PORT: basePort + 25 }),
-    start(`"$PYTHON" pull_worker.py ${service.url}`, { WEIR_TOKEN_FILE: "billing.token" }),
-  ]
+  const receiver = startReceiver([service.url])
+  startAgent([service.url])
   page = await openChat(backend)
-  await Promise.all(workers.map((worker) => worker.prints(/Waiting for orders/)))
+  await receiver.prints(/Webhooks on/)
 })
 
 test("the sidebar has the user's chats by last activity, in pages", async () => {
@@ -168,15 +167,15 @@ print(len(weir_client.Weir(sys.argv[1], token=os.environ["TOKEN"]).request("GET"
 })
 
 test("the chat and the workers ride out connections that fall silent", async () => {
+  await work.give("7")
+  await work.isDone("7", 1)
   await ask(page, "count")
-  await operator(firstOrder)
-  await Promise.all(workers.map((worker) => worker.prints(/^orders\/7 {/m)))
   await replyGrows(page)
 
   await service.cutOffAt("text-delta")
-  await operator("weir stream append orders/7 2")
+  await work.give("7")
   await backend.prints(/silent for/)
   await replyGrows(page)
   await shows(page, [...turns("room"), "count", model.finish()])
-  await Promise.all(workers.map((worker) => worker.prints(/^orders\/7 2$/m)))
+  await work.isDone("7", 2)
 })
