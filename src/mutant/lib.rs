@@ -111,7 +111,7 @@ pub enum Mutant {
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 38] = [
+pub const MUTANTS: [(Mutant, &str); 39] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
