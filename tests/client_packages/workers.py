@@ -207,5 +207,5 @@ interrupt = lambda: os.kill(os.getpid(), signal.SIGINT)
             return takes
 
         self.assertEqual(asyncio.run(sizes(0.001)), [32, 160, 672, 1000])
-        self.assertEqual(asyncio.run(sizes(0.5)), [32, 48, 48, 48])
+        self.assertEqual(asyncio.run(sizes(0.5)), [32, 64, 64, 64])
         self.assertEqual(asyncio.run(sizes(30)), [32, 32, 32, 32])

@@ -15,6 +15,8 @@ from .subscription import StreamReport, Subscription, TakenStream
 
 # After a crash, about this much work is done again.
 PROGRESS_INTERVAL_SECONDS = 1
+# How long the end of a lease may wait for those of the other streams in a backlog.
+GATHER_SECONDS = 0.5
 # So several renewals can fail, each at another node, before a lease ends.
 RENEWALS_PER_LEASE = 6
 # Weir keeps no more of an error.
@@ -68,6 +70,7 @@ class Leases:
         self._all: set[Lease] = set()
         self._due: dict[Lease, None] = {}
         self._has_due = asyncio.Event()
+        self._gathering: asyncio.TimerHandle | None = None
         # Set when those that are due now have been reported.
         self._reported = asyncio.Event()
         self._tasks = [start_task(self._renew()), start_task(self._send_due())]
@@ -82,10 +85,17 @@ class Leases:
         self._make_due(lease)
         await self._reported.wait()
 
-    async def end(self, lease: Lease) -> None:
+    async def end(self, lease: Lease, may_wait: bool) -> None:
         """One that seemed lost is reported too, as Weir takes its progress until another worker has the stream."""
         lease.report["done"] = True
-        await self.report(lease)
+        if may_wait:
+            self._due[lease] = None
+            self._gathering = self._gathering or asyncio.get_running_loop().call_later(
+                GATHER_SECONDS, self._has_due.set
+            )
+            await self._reported.wait()
+        else:
+            await self.report(lease)
         self._all.discard(lease)
 
     def close(self) -> None:
@@ -113,6 +123,9 @@ class Leases:
     async def _send_due(self) -> None:
         while await self._has_due.wait():
             self._has_due.clear()
+            if self._gathering:
+                self._gathering.cancel()
+                self._gathering = None
             due, reported = self._due, self._reported
             self._due, self._reported = {}, asyncio.Event()
             # A handler's thread may change the original meanwhile.

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from .._bulk import MAX_ITEMS
 
 # Beyond its free places, a worker takes the streams that it can handle in this time. So short turns need few requests.
-LOOKAHEAD_SECONDS = 0.25
+LOOKAHEAD_SECONDS = 0.5
 # It looks ahead by at most this many streams for each that it has handled since its last take.
 LOOKAHEAD_GROWTH = 4
 # After this time, a stream that has found no place goes back, and a stream makes room if no place is free.

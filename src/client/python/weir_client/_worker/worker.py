@@ -167,7 +167,7 @@ class Worker:
                 self._log_error(error, stream)
         self._unfinished -= 1
         self._may_have_room.set()
-        await self.leases.end(lease)
+        await self.leases.end(lease, may_wait=self._unfinished >= self.places.count and not self.is_stopping)
 
     async def _messages(self, read: asyncio.Future[Messages], stream: str) -> Messages | None:
         """Raises if a failure is the stream's own. Otherwise Weir looks at the stream when it comes back, and the next take says more."""

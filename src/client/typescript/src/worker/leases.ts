@@ -2,11 +2,13 @@
 import { inRequests } from "../bulk.ts"
 import { isTransient } from "../errors.ts"
 import { afterThisTurn } from "../runtime.ts"
-import { Watchdog } from "../time.ts"
+import { settlesWithin, Watchdog } from "../time.ts"
 import type { StreamReport, Subscription, TakenStream } from "./subscription.ts"
 
 /** After a crash, about this much work is done again. */
 const PROGRESS_INTERVAL_MS = 1000
+/** How long the end of a lease may wait for those of the other streams in a backlog. */
+const GATHER_MS = 500
 /** So several renewals can fail, each at another node, before a lease ends. */
 const RENEWALS_PER_LEASE = 6
 /** Weir keeps no more of an error. */
@@ -66,6 +68,7 @@ export class Leases {
   readonly #timer: ReturnType<typeof setInterval>
   #sending: Promise<void> = Promise.resolve()
   #next: Promise<void> | undefined
+  #hurry = () => {}
 
   constructor(subscription: Subscription, onError: (error: unknown) => void) {
     this.#subscription = subscription
@@ -81,20 +84,29 @@ export class Leases {
 
   /** Reports on a stream, together with all others that are due by the time that the running request ends. Never rejects. */
   report(lease: Lease): Promise<void> {
-    this.#due.add(lease)
-    this.#next ??= this.#sending = this.#sending.then(() => this.#sendDue())
-    return this.#next
+    const reported = this.#reportSoon(lease)
+    this.#hurry()
+    return reported
   }
 
   /** Ends a lease. One that seemed lost is reported too, as Weir takes its progress until another worker has the stream. */
-  async end(lease: Lease): Promise<void> {
+  async end(lease: Lease, mayWait: boolean): Promise<void> {
     lease.report.done = true
-    await this.report(lease)
+    await (mayWait ? this.#reportSoon(lease) : this.report(lease))
     this.#all.delete(lease)
   }
 
   close(): void {
     clearInterval(this.#timer)
+  }
+
+  #reportSoon(lease: Lease): Promise<void> {
+    this.#due.add(lease)
+    if (!this.#next) {
+      const gathered = settlesWithin(GATHER_MS, new Promise<void>((resolve) => (this.#hurry = resolve)))
+      this.#next = this.#sending = Promise.all([this.#sending, gathered]).then(() => this.#sendDue())
+    }
+    return this.#next
   }
 
   #tick(): void {

@@ -2,7 +2,7 @@
 import { MAX_ITEMS } from "../bulk.ts"
 
 /** Beyond its free places, a worker takes the streams that it can handle in this time. So short turns need few requests. */
-const LOOKAHEAD_MS = 250
+const LOOKAHEAD_MS = 500
 /** It looks ahead by at most this many streams for each that it has handled since its last take. */
 const LOOKAHEAD_GROWTH = 4
 /** After this time, a stream that has found no place goes back, and a stream makes room if no place is free. */

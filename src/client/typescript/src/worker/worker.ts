@@ -141,7 +141,7 @@ export class Worker implements Crew {
     }
     this.#unfinished--
     this.#wake()
-    await this.leases.end(lease)
+    await this.leases.end(lease, this.#unfinished >= this.places.count && !this.isStopping)
   }
 
   /** Throws if the failure is the stream's own. Otherwise Weir looks at the stream when it comes back, and the next take says more. */
