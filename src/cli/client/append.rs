@@ -3,6 +3,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,13 +11,18 @@ use indicatif::{ProgressBar, ProgressStyle};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, RequestBuilder};
 use serde_json::json;
+use tokio::sync::watch;
+use tokio::time::Instant;
 use weir_protocol::headers;
 use weir_server::config;
+use weir_server::signals::{Parent, Signals};
 
 use crate::client::error::ClientError;
-use crate::client::http::ApiClient;
-use crate::client::input::{self, OpenedInput};
+use crate::client::feed::Feed;
+use crate::client::http::{ApiClient, in_incarnation};
+use crate::client::input::Input;
 use crate::client::json_input::Arrays;
+use crate::client::keep_alive::KeepAlive;
 use crate::client::split::{Piece, Pieces, Split, SplitError};
 use crate::client::stream_name::{self, StreamArg};
 use crate::client::{output, retry};
@@ -31,6 +37,9 @@ use crate::format::{shell_quote, size};
 /// stays one message.
 ///
 /// Long input is sent in several appends. Each has producer headers, so that a retry never appends twice.
+///
+/// Lines from a pipe are stored as they arrive, and the stream is kept alive while none do. At Ctrl-C or SIGTERM, the
+/// command stores what it has read, and leaves the stream open.
 #[derive(Debug, Args)]
 pub(crate) struct AppendArgs {
     /// The stream
@@ -69,22 +78,19 @@ pub(crate) async fn run(client: &ApiClient, args: &AppendArgs) -> Result<(), Cli
         Some(content_type) => content_type.clone(),
         None => head.content_type().ok_or(ClientError::NoStreamServer("Content-Type"))?,
     };
-    let OpenedInput {
-        input,
-        name,
-        length,
-        is_argument,
-    } = input::open(args.data.as_deref(), args.file.as_deref())?;
+    let input = Input::open(args.data.as_deref(), args.file.as_deref())?;
     if let Some(data) = args.data.as_deref().filter(|data| Path::new(data).is_file()) {
         output::print_stderr(format!(
             "weir: this appends the text '{data}'; --file {} appends the file",
             shell_quote(data)
         ));
     }
-    let split = Split::of(&content_type);
+    let keep_alive = KeepAlive::new(client, &args.name, &head);
     let mut upload = Upload {
         client,
         args,
+        keep_alive: &keep_alive,
+        incarnation: head.incarnation(),
         content_type,
         producer_id: producer_id(),
         appends: 0,
@@ -92,58 +98,42 @@ pub(crate) async fn run(client: &ApiClient, args: &AppendArgs) -> Result<(), Cli
         next_offset: head.next_offset()?,
         closed: false,
     };
-    let bar = progress_bar(args, length);
-    let arrays = if args.elements {
-        Arrays::All
-    } else if is_argument {
-        Arrays::Alone
-    } else {
-        Arrays::Documents
+    let (stop, stopping) = watch::channel(false);
+    let (result, signal) = tokio::select! {
+        ended = stop_at_signal(&stop, upload.run(input, stopping)) => ended,
+        never = keep_alive.run() => match never {},
     };
-    let mut pieces = Pieces::new(input, split, args.append_bytes as usize, arrays);
-    loop {
-        let piece = pieces
-            .next()
-            .map_err(|cause| upload.with_progress(cannot_read(&name, cause)))?;
-        let Some(piece) = piece else { break };
-        let read_bytes = piece.read_bytes;
-        let sent = upload.send(piece).await;
-        sent.map_err(|cause| upload.with_progress(cause))?;
-        upload.appended_bytes = read_bytes;
-        bar.set_position(read_bytes);
+    result.map_err(|cause| upload.with_progress(cause))?;
+    if let Some((name, number)) = signal {
+        let ended = ClientError::Signal(name);
+        output::print_stderr(format!("error: {}", upload.with_progress(ended)));
+        // The code that a shell reports for this signal.
+        std::process::exit(128 + number);
     }
-    bar.finish_and_clear();
-    if !args.elements
-        && upload.appends > 0
-        && let Some(was_split) = pieces.was_one_array()
-    {
-        if was_split {
-            output::print_stderr(
-                "weir: each element of the array is a message; write [[...]] to append an array as a single message",
-            );
-        } else {
-            output::print_stderr("weir: the line is one message; --elements appends each element of its array");
-        }
-    }
-    let declares_other_charset = upload.content_type.contains("charset") && !upload.content_type.contains("utf-8");
-    if !declares_other_charset && let Some(warning) = pieces.encoding_warning() {
-        output::print_stderr(format!(
-            "weir: the input {warning}, and is stored as it is; readers of {} expect plain UTF-8",
-            upload.content_type
-        ));
-    }
-    if split != Split::Json && args.data.as_deref().is_some_and(|data| data.ends_with('\r')) {
-        output::print_stderr(
-            "weir: the data ends with a carriage return, which is stored too; check your script for Windows \
-             line endings",
-        );
-    }
-    if args.close && !upload.closed {
-        upload.close().await.map_err(|cause| upload.with_progress(cause))?;
-    } else if upload.appends == 0 {
+    if upload.appends == 0 {
         return Err(ClientError::BadInput("there is nothing to append".to_owned()));
     }
     upload.report()
+}
+
+/// Sets `stop` at a signal, and lets `work` finish. Also returns the signal's name and number.
+async fn stop_at_signal<T>(
+    stop: &watch::Sender<bool>,
+    work: impl Future<Output = T>,
+) -> (T, Option<(&'static str, i32)>) {
+    let Ok(mut signals) = Signals::install(Parent::Any) else {
+        return (work.await, None);
+    };
+    let mut work = pin!(work);
+    let (name, number) = tokio::select! {
+        biased;
+        signal = signals.next() => signal,
+        result = &mut work => return (result, None),
+    };
+    signals.end_at_once_on_the_next();
+    stop.send_replace(true);
+    output::print_stderr("weir: storing what was read; a second signal exits at once");
+    (work.await, Some((name, number.unwrap_or_default())))
 }
 
 pub(super) fn append_bytes(text: &str) -> Result<u32, String> {
@@ -165,6 +155,9 @@ fn cannot_read(path: &Path, error: SplitError) -> ClientError {
 struct Upload<'a> {
     client: &'a ApiClient,
     args: &'a AppendArgs,
+    keep_alive: &'a KeepAlive<'a>,
+    /// A re-created stream would not recognise a retry.
+    incarnation: Option<&'a str>,
     content_type: String,
     producer_id: String,
     /// How many appends have succeeded; also the next one's sequence number.
@@ -175,10 +168,85 @@ struct Upload<'a> {
 }
 
 impl Upload<'_> {
-    async fn send(&mut self, piece: Piece) -> Result<(), ClientError> {
+    /// Appends the input up to its end, or what was read of it once `stopping` is set.
+    async fn run(&mut self, input: Input, mut stopping: watch::Receiver<bool>) -> Result<(), ClientError> {
+        let args = self.args;
+        let name = input.name.clone();
+        let bar = progress_bar(args, input.length);
+        let arrays = if args.elements {
+            Arrays::All
+        } else if input.is_argument() {
+            Arrays::Alone
+        } else {
+            Arrays::Documents
+        };
+        let pieces = Pieces::new(Split::of(&self.content_type), args.append_bytes as usize, arrays);
+        let mut feed = Feed::new(input, pieces);
+        loop {
+            let piece = tokio::select! {
+                biased;
+                Ok(()) = stopping.changed() => {
+                    feed.stop();
+                    continue;
+                }
+                piece = feed.next() => piece.map_err(|cause| cannot_read(&name, cause))?,
+            };
+            let Some(piece) = piece else { break };
+            let read_bytes = piece.read_bytes;
+            let close = piece.last && self.may_close(&stopping).await;
+            feed.read_during(self.send(piece, close)).await?;
+            self.appended_bytes = read_bytes;
+            bar.set_position(read_bytes);
+        }
+        bar.finish_and_clear();
+        self.warn_about(&feed.pieces);
+        if !self.closed && self.may_close(&stopping).await {
+            self.close().await?;
+        }
+        Ok(())
+    }
+
+    /// A closed stream tells its readers that it is complete, which it is not after a signal.
+    async fn may_close(&self, stopping: &watch::Receiver<bool>) -> bool {
+        // Ctrl-C also ends the input's writer. If that is why the input has ended, the runtime now sees the signal.
+        tokio::task::yield_now().await;
+        self.args.close && !*stopping.borrow()
+    }
+
+    /// Points out where the user may have meant something else.
+    fn warn_about(&self, pieces: &Pieces) {
+        let args = self.args;
+        if !args.elements
+            && self.appends > 0
+            && let Some(was_split) = pieces.was_one_array()
+        {
+            if was_split {
+                output::print_stderr(
+                    "weir: each element of the array is a message; write [[...]] to append an array as a single message",
+                );
+            } else {
+                output::print_stderr("weir: the line is one message; --elements appends each element of its array");
+            }
+        }
+        let declares_other_charset = self.content_type.contains("charset") && !self.content_type.contains("utf-8");
+        if !declares_other_charset && let Some(warning) = pieces.encoding_warning() {
+            output::print_stderr(format!(
+                "weir: the input {warning}, and is stored as it is; readers of {} expect plain UTF-8",
+                self.content_type
+            ));
+        }
+        if pieces.split() != Split::Json && args.data.as_deref().is_some_and(|data| data.ends_with('\r')) {
+            output::print_stderr(
+                "weir: the data ends with a carriage return, which is stored too; check your script for Windows \
+             line endings",
+            );
+        }
+    }
+
+    async fn send(&mut self, piece: Piece, close: bool) -> Result<(), ClientError> {
         let body = bytes::Bytes::from(piece.body);
         let content_type = self.content_type.clone();
-        self.append(piece.last && self.args.close, |request| {
+        self.append(close, |request| {
             request.header(CONTENT_TYPE, &content_type).body(body.clone())
         })
         .await
@@ -203,9 +271,11 @@ impl Upload<'_> {
             if close {
                 request = request.header(headers::STREAM_CLOSED, "true");
             }
-            with_body(request)
+            with_body(in_incarnation(request, self.incarnation))
         };
+        let sent_at = Instant::now();
         let response = retry::send(self.client, self.args.retry_for, request).await?;
+        self.keep_alive.record_write(sent_at);
         self.next_offset = response.next_offset()?;
         self.closed = response.closed();
         self.appends += 1;

@@ -50,6 +50,8 @@ pub(crate) enum ClientError {
         url: String,
         /// Why.
         cause: String,
+        /// False only if the request was certainly not sent.
+        may_have_arrived: bool,
     },
     /// The server responded with an error.
     #[error("{title}{}{detail}", if detail.is_empty() { "" } else { ": " })]
@@ -115,6 +117,9 @@ pub(crate) enum ClientError {
     /// The user did not confirm.
     #[error("cancelled; nothing was changed")]
     Cancelled,
+    /// A signal came before the end of the input.
+    #[error("{0} has ended the command")]
+    Signal(&'static str),
     /// A command has done only a part of its work.
     #[error("{summary}")]
     Incomplete {
@@ -172,10 +177,12 @@ impl ClientError {
             Some(rustls::Error::InvalidMessage(_)) => Self::Unreachable {
                 url,
                 cause: "the server does not use TLS on this port; try http://".to_owned(),
+                may_have_arrived: false,
             },
             _ => Self::Unreachable {
                 url,
                 cause: cause.map_or_else(|| redact(&error.to_string()).into_owned(), ToString::to_string),
+                may_have_arrived: !error.is_connect(),
             },
         }
     }
@@ -252,6 +259,7 @@ impl ClientError {
             Self::Incomplete { exit, .. } => *exit,
             Self::Setup(_)
             | Self::Cancelled
+            | Self::Signal(_)
             | Self::NoStreamServer(_)
             | Self::NoAdminPort(_)
             | Self::NotEqual(_)

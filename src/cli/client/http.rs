@@ -1,21 +1,24 @@
 //! Sends one request and receives its response.
 
 use std::error::Error as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
-use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use reqwest::{Method, Request, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
-use weir_auth::secret::{Redacted, Secret};
+use weir_auth::secret::Secret;
 use weir_protocol::import::IMPORT_ROOT;
 use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::{Offset, StreamName, headers};
-use weir_server::text::{self, Place};
 use weir_subscription::Root;
 use weir_tls::is_this_machine;
 
+use crate::client::address::{is_same_server, server_address, server_addresses};
 use crate::client::error::ClientError;
+use crate::client::failover::Failover;
+use crate::client::nodes::{Node, Nodes};
 use crate::client::problem::{self, RequestInfo};
 use crate::client::token::{Credentials, TokenArgs};
 use crate::trust::TrustArgs;
@@ -28,16 +31,15 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_PROBES: u32 = 3;
 
-/// A client for one server.
+/// A client for one or more nodes of a cluster. Its clones share the current node.
 #[derive(Debug, Clone)]
 pub(crate) struct ApiClient {
     http: reqwest::Client,
     live: reqwest::Client,
-    /// The server's address, with the login that a proxy may need.
-    base: Redacted<Url>,
-    /// `base` without a login, for messages.
-    url: Url,
-    /// Whether the address is expected to be an admin port.
+    /// See [`Failover::probes`].
+    probes: reqwest::Client,
+    nodes: Arc<Nodes>,
+    /// Whether the addresses are expected to be admin ports.
     is_admin: bool,
     trust: TrustArgs,
     /// The bearer token, as a header value that is marked as sensitive.
@@ -54,41 +56,45 @@ pub(crate) struct FullResponse {
     pub(crate) body: Bytes,
 }
 
-fn is_same_server(one: &Url, other: &Url) -> bool {
-    let is_same_local_port =
-        is_this_machine(one) && is_this_machine(other) && one.port_or_known_default() == other.port_or_known_default();
-    one.origin() == other.origin() || is_same_local_port
-}
-
 impl ApiClient {
-    /// Creates a client for the server at `url`.
+    /// Creates a client for the nodes at `urls`, which are separated by commas.
     ///
     /// # Errors
-    /// When `url` is not a server's address, the files of `trust` cannot be used, or the token cannot be read.
-    pub(crate) fn new(url: &str, trust: &TrustArgs, login: &TokenArgs) -> Result<Self, ClientError> {
-        let base = server_address(url)?;
-        let Credentials { token, unreadable } = login.find(is_this_machine(&base))?;
-        let client = Self::at(base, trust, token)?;
-        Ok(Self { unreadable, ..client })
+    /// When one is not a server's address, the files of `trust` cannot be used, or the token cannot be read.
+    pub(crate) fn new(urls: &str, trust: &TrustArgs, login: &TokenArgs) -> Result<Self, ClientError> {
+        Self::for_configured(server_addresses(urls)?, trust, login)
     }
 
-    /// Creates a client for the server of a stream's URL. `configured` is the address of the flags or variables.
+    fn for_configured(addresses: Vec<Url>, trust: &TrustArgs, login: &TokenArgs) -> Result<Self, ClientError> {
+        let credentials = login.find(addresses.iter().all(is_this_machine))?;
+        Self::with_credentials(addresses, trust, credentials)
+    }
+
+    /// Creates a client for the server of a stream's URL. `configured` has the addresses of the flags or variables. If the
+    /// server is one of them, the others stand in for it.
     pub(crate) fn for_stream_url(
         url: &str,
         configured: &str,
         trust: &TrustArgs,
         login: &TokenArgs,
     ) -> Result<Self, ClientError> {
-        let base = server_address(url)?;
-        if server_address(configured).is_ok_and(|configured| is_same_server(&base, &configured)) {
-            return Self::new(url, trust, login);
+        let named = server_address(url)?;
+        let configured = server_addresses(configured).unwrap_or_default();
+        let (same, mut others): (Vec<_>, Vec<_>) =
+            configured.into_iter().partition(|node| is_same_server(&named, node));
+        if same.is_empty() {
+            return Self::with_credentials(vec![named], trust, login.find_for_other_server()?);
         }
-        let Credentials { token, unreadable } = login.find_for_other_server()?;
-        let client = Self::at(base, trust, token)?;
-        Ok(Self { unreadable, ..client })
+        // Another path of a proxy may lead to another cluster.
+        let root = |url: &Url| url.path().trim_end_matches('/').to_owned();
+        if !same.iter().any(|node| root(node) == root(&named)) {
+            others.clear();
+        }
+        Self::for_configured([vec![named], others].concat(), trust, login)
     }
 
-    /// Creates a client for the admin port at `url`.
+    /// Creates a client for the admin ports at `url`. It stays with the first node that serves it, because downloads,
+    /// reports and recoveries are about the node that responds.
     pub(crate) fn for_admin(url: &str, trust: &TrustArgs, login: &TokenArgs) -> Result<Self, ClientError> {
         Ok(Self {
             is_admin: true,
@@ -98,30 +104,38 @@ impl ApiClient {
 
     /// Creates a client that sends this token or none, whatever the environment has.
     pub(crate) fn at(base: Url, trust: &TrustArgs, token: Option<Secret<String>>) -> Result<Self, ClientError> {
-        if token.as_ref().is_some_and(|token| token.expose().is_empty()) {
-            let unreadable = Some("the token file is empty".to_owned());
-            return Ok(Self {
-                unreadable,
-                ..Self::with_token(base, trust, None)?
-            });
-        }
-        let token = token.map(bearer_header).transpose()?;
-        Self::with_token(base, trust, token)
+        let is_empty = token.as_ref().is_some_and(|token| token.expose().is_empty());
+        let credentials = Credentials {
+            token: token.filter(|_| !is_empty),
+            unreadable: is_empty.then(|| "the token file is empty".to_owned()),
+        };
+        Self::with_credentials(vec![base], trust, credentials)
     }
 
-    fn with_token(base: Url, trust: &TrustArgs, token: Option<HeaderValue>) -> Result<Self, ClientError> {
-        let tls = match base.scheme() {
-            "https" => trust.config(&["h2", "http/1.1"])?,
+    fn with_credentials(addresses: Vec<Url>, trust: &TrustArgs, credentials: Credentials) -> Result<Self, ClientError> {
+        let token = credentials.token.map(bearer_header).transpose()?;
+        Ok(Self {
+            unreadable: credentials.unreadable,
+            ..Self::with_token(addresses, trust, token)?
+        })
+    }
+
+    fn with_token(addresses: Vec<Url>, trust: &TrustArgs, token: Option<HeaderValue>) -> Result<Self, ClientError> {
+        let tls = if addresses.iter().any(|address| address.scheme() == "https") {
+            trust.config(&["h2", "http/1.1"])?
+        } else {
             // Reading the system's CAs takes a while.
-            _ => weir_tls::trust_nobody(),
+            weir_tls::trust_nobody()
         };
-        let is_local = is_this_machine(&base);
+        let is_local = addresses.iter().any(is_this_machine);
+        let with_token = || {
+            let headers = token.iter().map(|token| (AUTHORIZATION, token.clone())).collect();
+            reqwest::Client::builder().default_headers(headers)
+        };
         let build = |builder: reqwest::ClientBuilder| {
             // Proxies from the environment are for other machines: a proxy would connect to its own loopback address.
             let builder = if is_local { builder.no_proxy() } else { builder };
-            let headers = token.iter().map(|token| (AUTHORIZATION, token.clone())).collect();
             builder
-                .default_headers(headers)
                 .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
                 .tls_backend_preconfigured(tls.clone())
                 .connect_timeout(CONNECT_TIMEOUT)
@@ -131,15 +145,17 @@ impl ApiClient {
                 .build()
                 .map_err(|cause| ClientError::Setup(cause.to_string()))
         };
-        let http = reqwest::Client::builder().read_timeout(READ_TIMEOUT);
+        let http = with_token().read_timeout(READ_TIMEOUT);
         // The default would end a request that a busy server has not read for 30 s.
         #[cfg(target_os = "linux")]
         let http = http.tcp_user_timeout(READ_TIMEOUT);
+        let http = build(http)?;
+        let nodes = addresses.into_iter().map(|address| Node::new(address, &http)).collect();
         Ok(Self {
-            http: build(http)?,
-            live: build(reqwest::Client::builder())?,
-            url: without_login(base.clone()),
-            base: Redacted::new(base),
+            http,
+            live: build(with_token())?,
+            probes: build(reqwest::Client::builder())?,
+            nodes: Arc::new(Nodes::new(nodes)),
             is_admin: false,
             trust: trust.clone(),
             token,
@@ -149,19 +165,26 @@ impl ApiClient {
 
     /// A client with the same token for another port of the same cluster, given as `host:port`.
     pub(crate) fn for_address(&self, address: &str) -> Result<Self, ClientError> {
-        let base = server_address(&format!("{}://{address}", self.url.scheme()))?;
-        Self::with_token(base, &self.trust, self.token.clone())
+        let base = server_address(&format!("{}://{address}", self.current().url.scheme()))?;
+        Self::with_token(vec![base], &self.trust, self.token.clone())
     }
 
-    /// The server's address, for messages.
+    fn current(&self) -> &Node {
+        &self.nodes.all()[self.nodes.current().index]
+    }
+
+    /// The current node's address, for messages.
     pub(crate) fn url(&self) -> &str {
-        self.url.as_str().trim_end_matches('/')
+        self.current().name()
+    }
+
+    /// All addresses without their logins, as a flag takes them.
+    pub(crate) fn urls(&self) -> String {
+        Vec::from_iter(self.nodes.all().iter().map(Node::name)).join(",")
     }
 
     fn resource(&self, path: &str) -> Url {
-        let mut url = self.base.expose().clone();
-        url.set_path(&format!("{}{path}", self.url.path().trim_end_matches('/')));
-        url
+        self.nodes.first().resource(path)
     }
 
     /// A request for a stream.
@@ -175,7 +198,7 @@ impl ApiClient {
         self.http.request(method, url)
     }
 
-    /// A request for a URL that need not follow Weir's layout.
+    /// A request for a URL that need not follow Weir's layout. Only for a client of [`Self::at`].
     pub(crate) fn request(&self, method: Method, url: Url) -> RequestBuilder {
         self.http.request(method, url)
     }
@@ -263,23 +286,51 @@ impl ApiClient {
         StreamName::from_url_path(path.strip_prefix('/')?).ok()
     }
 
-    /// Sends a request once and receives the complete response.
+    /// Sends a request and receives the complete response. No node gets it more than once.
     ///
     /// # Errors
     /// When there is no response, or one without a success status.
     pub(crate) async fn send(&self, request: RequestBuilder) -> Result<FullResponse, ClientError> {
-        let mut response = self.begin(request).await?;
-        let status = response.status();
-        let headers = std::mem::take(response.headers_mut());
-        let body = response.bytes().await.map_err(|error| self.transport_error(&error))?;
-        Ok(FullResponse { status, headers, body })
+        let attempt = |http, request, node| async move {
+            let mut response = self.begin_at(http, request, node).await?;
+            let status = response.status();
+            let headers = std::mem::take(response.headers_mut());
+            let body = response.bytes().await.map_err(|error| self.error_at(node, &error))?;
+            Ok(FullResponse { status, headers, body })
+        };
+        self.dispatch(request, attempt).await
     }
 
-    /// Sends a request once, and returns the response before its body has arrived.
+    /// Like [`Self::send`], but returns the response before its body has arrived.
     pub(crate) async fn begin(&self, request: RequestBuilder) -> Result<Response, ClientError> {
-        let broken = |error: reqwest::Error| self.transport_error(&error);
+        let attempt = |http, request, node| self.begin_at(http, request, node);
+        self.dispatch(request, attempt).await
+    }
+
+    /// Chooses the nodes at which a request is attempted.
+    async fn dispatch<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        request: RequestBuilder,
+        attempt: impl Fn(reqwest::Client, Request, usize) -> F,
+    ) -> Result<T, ClientError> {
         let (http, request) = request.build_split();
         let request = request.map_err(|error| unsendable(&error))?;
+        let attempt = |request, node| attempt(http.clone(), request, node);
+        let current = self.nodes.current();
+        if self.nodes.all().len() == 1 || (self.is_admin && current.has_served) {
+            return attempt(request, current.index).await;
+        }
+        let failover = Failover {
+            nodes: &self.nodes,
+            probes: &self.probes,
+            is_admin: self.is_admin,
+        };
+        // Boxed, so that it does not enlarge the future of every request.
+        Box::pin(failover.send(&request, attempt)).await
+    }
+
+    async fn begin_at(&self, http: reqwest::Client, request: Request, node: usize) -> Result<Response, ClientError> {
+        let broken = |error: reqwest::Error| self.error_at(node, &error);
         let offset = request.url().query_pairs().find(|(key, _)| key == "offset");
         let requested = RequestInfo {
             stream: self.stream_of(request.url()),
@@ -287,20 +338,23 @@ impl ApiClient {
             headers: request.headers().clone(),
         };
         let head_url = (request.method() == Method::HEAD).then(|| request.url().clone());
-        let mut response = http.execute(request).await.map_err(broken)?;
+        let mut response = http.execute(self.nodes.direct(request, node)).await.map_err(broken)?;
         if response.status().is_success() {
+            self.nodes.record_success(node);
             return Ok(response);
         }
         let status = response.status();
         let headers = std::mem::take(response.headers_mut());
         let body = response.bytes().await.map_err(broken)?;
         let refusal = problem::from_response(status, &headers, &body, &requested);
-        let may_be_misdirected = self.is_admin && matches!(status, StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED);
-        if may_be_misdirected && self.is_client_port().await {
+        let may_be_misdirected = self.is_admin
+            && !self.nodes.current().has_served
+            && matches!(status, StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED);
+        if may_be_misdirected && self.is_client_port(node).await {
             return Err(ClientError::ErrorResponse {
                 status,
                 code: None,
-                title: format!("{} is a client port", self.url()),
+                title: format!("{} is a client port", self.nodes.all()[node].name()),
                 detail: "--admin-url and WEIR_ADMIN_URL take the admin port, by default 4439".to_owned(),
                 retry_after: None,
             });
@@ -313,17 +367,18 @@ impl ApiClient {
             && !problem::is_unambiguous(status)
             && !refusal.is_transient()
         {
-            return Err(self.explain_head_error(url).await.unwrap_or(refusal));
+            return Err(self.explain_head_error(url, node).await.unwrap_or(refusal));
         }
         Err(refusal)
     }
 
     /// Whether the address is a client port. Both ports return the same errors, but each serves its own OpenAPI document
     /// without authentication.
-    async fn is_client_port(&self) -> bool {
+    async fn is_client_port(&self, node: usize) -> bool {
         let describe = async {
             let request = self.http.get(self.resource("/openapi.json")).timeout(CONNECT_TIMEOUT);
-            let body = request.send().await.ok()?.bytes().await.ok()?;
+            let request = self.nodes.direct(request.build().ok()?, node);
+            let body = self.http.execute(request).await.ok()?.bytes().await.ok()?;
             serde_json::from_slice::<Value>(&body).ok()
         };
         describe
@@ -332,15 +387,21 @@ impl ApiClient {
     }
 
     /// Finds out why a stream's HEAD was refused. A HEAD response has no body, so this takes another request.
-    async fn explain_head_error(&self, mut url: Url) -> Option<ClientError> {
+    async fn explain_head_error(&self, mut url: Url, node: usize) -> Option<ClientError> {
         url.query_pairs_mut().append_pair("offset", "now");
-        let refusal = Box::pin(self.begin(self.http.get(url))).await.err();
+        let refusal = Box::pin(self.begin_at(self.http.clone(), Request::new(Method::GET, url), node))
+            .await
+            .err();
         refusal.filter(|error| matches!(error, ClientError::ErrorResponse { .. }))
     }
 
     /// Converts the error of a missing or incomplete response.
     pub(crate) fn transport_error(&self, error: &reqwest::Error) -> ClientError {
         ClientError::unreachable(self.url(), error)
+    }
+
+    fn error_at(&self, node: usize, error: &reqwest::Error) -> ClientError {
+        ClientError::unreachable(self.nodes.all()[node].name(), error)
     }
 }
 
@@ -414,6 +475,11 @@ impl FullResponse {
         self.is_true(headers::STREAM_CLOSED)
     }
 
+    /// Whether the stream was closed by its writer timeout.
+    pub(crate) fn abandoned(&self) -> bool {
+        self.is_true(headers::WEIR_ABANDONED)
+    }
+
     /// Whether messages of this content type are JSON values.
     pub(crate) fn is_json(&self) -> bool {
         self.content_type().is_some_and(|kind| is_json(&kind))
@@ -464,96 +530,4 @@ pub(crate) fn is_text(content_type: &str) -> bool {
 
 fn media_type(content_type: &str) -> &str {
     content_type.split(';').next().unwrap_or_default().trim()
-}
-
-/// Parses a server's address. `http://` may be missing. The path may end with the stream root, as in the URLs that other
-/// clients need.
-///
-/// # Errors
-/// When it is something else.
-pub(crate) fn server_address(written: &str) -> Result<Url, ClientError> {
-    let refused = |why| ClientError::Url(Redacted::new(text::shown(written).into_owned()), why);
-    let address = text::value(written, Place::Environment);
-    let with_scheme = if address.contains("://") {
-        address.to_owned()
-    } else {
-        format!("http://{address}")
-    };
-    let mut base = Url::parse(&with_scheme).map_err(|_| refused(""))?;
-    if !matches!(base.scheme(), "http" | "https") || !base.has_host() || base.query().is_some() {
-        return Err(refused(""));
-    }
-    let path = base.path().trim_end_matches('/').to_owned();
-    if let Some(above) = path.strip_suffix(STREAM_ROOT) {
-        base.set_path(above);
-    } else if path.contains(&format!("{}/", STREAM_ROOT)) {
-        return Err(refused("; it is a stream's URL"));
-    }
-    Ok(base)
-}
-
-/// A server's address without its user and password.
-pub(crate) fn without_login(mut server: Url) -> Url {
-    // These fail only for a URL without a host, which has no login either.
-    let _ = server.set_username("");
-    let _ = server.set_password(None);
-    server
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn server_address_accepts_common_forms() {
-        let trust = TrustArgs::default();
-        let login = TokenArgs::default();
-        for (written, url) in [
-            ("http://127.0.0.1:4437", "http://127.0.0.1:4437"),
-            ("localhost:4437", "http://localhost:4437"),
-            ("127.0.0.1:4437/", "http://127.0.0.1:4437"),
-            ("[::1]:4437", "http://[::1]:4437"),
-            ("node-1", "http://node-1"),
-            ("ada:secret@node-1:4437", "http://node-1:4437"),
-            ("\"http://node-1:4437\"\r\n", "http://node-1:4437"),
-            ("http://127.0.0.1:4437/v1/stream", "http://127.0.0.1:4437"),
-            ("http://proxy/ds/v1/stream/", "http://proxy/ds"),
-        ] {
-            assert_eq!(ApiClient::new(written, &trust, &login).unwrap().url(), url, "{written}");
-        }
-        for (written, why) in [
-            ("http://127.0.0.1:4437/v1/stream/x", "it is a stream's URL"),
-            ("ftp://127.0.0.1", "is not a server's address"),
-            ("http://127.0.0.1:4437?a=b", "is not a server's address"),
-            ("a b", "is not a server's address"),
-        ] {
-            let refused = ApiClient::new(written, &trust, &login).expect_err(written).to_string();
-            assert!(refused.contains(why), "{refused}");
-        }
-    }
-
-    #[test]
-    fn only_local_servers_bypass_proxy() {
-        let here = [
-            "localhost:1",
-            "a.localhost",
-            "127.0.0.1:1",
-            "127.1.2.3",
-            "[::1]:1",
-            "[::ffff:127.0.0.1]",
-            "0.0.0.0:1",
-        ];
-        for (addresses, expected) in [
-            (&here[..], true),
-            (&["10.0.0.1", "node-1", "localhost.example.org"][..], false),
-        ] {
-            for address in addresses {
-                assert_eq!(
-                    is_this_machine(&server_address(address).unwrap()),
-                    expected,
-                    "{address}"
-                );
-            }
-        }
-    }
 }

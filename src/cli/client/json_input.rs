@@ -59,7 +59,8 @@ impl Values {
     }
 
     /// Takes values from the beginning of `input`, up to about one append. `input` begins after the values taken before. An
-    /// error in any of the values discards them all.
+    /// error among the input's first values discards them all. A later error keeps the values before it, as a pipe cannot
+    /// deliver them again.
     pub(super) fn cut(&mut self, input: &[u8], ended: bool) -> Result<Cut, SplitError> {
         let mark = self.mark_bytes(input, ended)?;
         let Some(mark) = mark else {
@@ -74,6 +75,7 @@ impl Values {
             let value = match values.next() {
                 Some(Ok(value)) => value.get(),
                 Some(Err(error)) if error.is_eof() && !ended => break,
+                Some(Err(_)) if self.count > 0 && end > 0 => break,
                 Some(Err(error)) => return Err(self.invalid(text, &error)),
                 None => {
                     end = text.len();

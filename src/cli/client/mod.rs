@@ -3,6 +3,9 @@
 //! | file | contents |
 //! |---|---|
 //! | `http` | sending one request |
+//! | `address` | parsing the addresses of servers |
+//! | `nodes` | the nodes of a command, and the current one |
+//! | `failover` | trying one node after the other |
 //! | `token` | finding the bearer token |
 //! | `problem` | messages for error responses |
 //! | `stream_name` | a stream or a prefix, by name or URL |
@@ -11,25 +14,32 @@
 //! | `retry` | retries with backoff |
 //! | `output` | printing messages and reports |
 //! | `input` | an argument, a file or standard input |
+//! | `feed` | when input is read, and when it is sent |
+//! | `keep_alive` | keeping a stream alive while its input is quiet |
 //! | `split` | splitting input of any length into appends of limited size |
 //! | `json_input` | finding the messages in JSON input |
 //! | `import` | sending a stream to the server's importer |
 //! | `pages` | reading a stream page by page |
 //! | `create`, `append`, `read`, `tail`, `close`, `fork`, `trim`, `delete`, `list`, `info`, `copy/` | one per operation |
 
+mod address;
 mod append;
 mod close;
 mod copy;
 mod create;
 mod delete;
 mod error;
+mod failover;
+mod feed;
 mod fork;
 mod http;
 mod import;
 mod info;
 mod input;
 mod json_input;
+mod keep_alive;
 mod list;
+mod nodes;
 mod offset;
 mod output;
 mod pages;
@@ -48,10 +58,11 @@ use weir_server::text::{self, Place};
 
 use crate::trust::TrustArgs;
 
+pub(crate) use address::{server_address, server_addresses, without_login};
 pub(crate) use copy::{earliest, is_same_json};
 pub(crate) use create::RetentionArgs;
 pub(crate) use error::ClientError;
-pub(crate) use http::{ApiClient, FullResponse, in_incarnation, server_address, without_login};
+pub(crate) use http::{ApiClient, FullResponse, in_incarnation};
 pub(crate) use import::{Import, ImportError, Part};
 pub(crate) use list::{Listing, each_page, names_within as stream_names, print_lines};
 pub(crate) use output::{json_lines, print_stderr, report};
@@ -70,7 +81,7 @@ pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:4437";
 /// Which server a command is for.
 #[derive(Debug, Args)]
 pub(crate) struct ServerArgs {
-    /// The server's address; not needed where a stream is given by its URL
+    /// The server's address, or those of several nodes separated by commas; not needed where a stream is given by its URL
     #[arg(
         long,
         global = true,
@@ -88,7 +99,7 @@ pub(crate) struct ServerArgs {
 }
 
 impl ServerArgs {
-    /// The server's address.
+    /// The addresses of the nodes.
     pub(crate) fn url(&self) -> &str {
         or_default(&self.url, DEFAULT_URL)
     }

@@ -5,12 +5,10 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::time::{Duration, Instant};
 
 use thiserror::Error;
 
 use crate::client::http::{is_json, is_text};
-use crate::client::input::{Input, JSON_START_TIMEOUT};
 use crate::client::json_input::{Arrays, Values};
 
 /// How the input for a content type is split.
@@ -87,60 +85,97 @@ pub(crate) struct Piece {
     pub(crate) last: bool,
 }
 
+/// How far the input has arrived.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Open,
+    Ended,
+    /// The rest will not be read, so an incomplete value or character is left out.
+    CutOff,
+}
+
 /// Splits an input into pieces of about `piece_bytes`. Only a larger JSON value makes a larger piece.
 #[derive(Debug)]
-pub(crate) struct Pieces<R> {
-    input: R,
+pub(crate) struct Pieces {
     split: Split,
     values: Values,
     piece_bytes: usize,
-    /// Whether the input's writer pauses. Buffered data is then sent without waiting for a full piece.
-    paused: bool,
     buffer: Vec<u8>,
-    ended: bool,
+    state: State,
     read_bytes: u64,
-    /// Do not try to split fewer bytes than this. An incomplete long value is parsed again only when the buffer has
-    /// doubled, which avoids quadratic time.
-    min_cut_bytes: usize,
+    /// The buffer's length when it last had no complete piece.
+    incomplete_bytes: usize,
     ready: VecDeque<Vec<u8>>,
     encoding_warning: Option<&'static str>,
 }
 
-impl<R: Input> Pieces<R> {
-    /// Splits `input`.
-    pub(crate) fn new(input: R, split: Split, piece_bytes: usize, arrays: Arrays) -> Self {
+impl Pieces {
+    pub(crate) fn new(split: Split, piece_bytes: usize, arrays: Arrays) -> Self {
         let piece_bytes = piece_bytes.max(4);
         Self {
-            input,
             split,
             values: Values::new(piece_bytes, arrays),
             piece_bytes,
-            paused: false,
             buffer: Vec::new(),
-            ended: false,
+            state: State::Open,
             read_bytes: 0,
-            min_cut_bytes: 1,
+            incomplete_bytes: 0,
             ready: VecDeque::new(),
             encoding_warning: None,
         }
     }
 
-    /// The next piece; `None` at the end of the input.
+    pub(crate) fn split(&self) -> Split {
+        self.split
+    }
+
+    /// How many more bytes are worth reading before the next piece is taken: a full piece, and one byte more to detect
+    /// whether it is the last one. For a longer value, the buffer doubles.
+    pub(crate) fn room(&self) -> usize {
+        let wanted = (self.piece_bytes + 1).max(self.incomplete_bytes * 2);
+        match self.state {
+            State::Open => wanted.saturating_sub(self.buffer.len()),
+            State::Ended | State::CutOff => 0,
+        }
+    }
+
+    pub(crate) fn push(&mut self, input: &[u8]) {
+        self.buffer.extend_from_slice(input);
+    }
+
+    /// Marks the end of the input.
+    pub(crate) fn end(&mut self) {
+        self.state = State::Ended;
+    }
+
+    /// Gives up the rest of the input.
+    pub(crate) fn cut_off(&mut self) {
+        self.state = State::CutOff;
+    }
+
+    /// Whether no more input will come.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.state != State::Open
+    }
+
+    /// The next piece of what has arrived, however small. `None` if nothing complete is left.
     pub(crate) fn next(&mut self) -> Result<Option<Piece>, SplitError> {
         loop {
             if let Some(body) = self.ready.pop_front() {
+                self.incomplete_bytes = 0;
                 return Ok(Some(self.piece(body)));
             }
-            let full = self.buffer.len() >= self.piece_bytes || self.paused;
-            if self.ended || (full && self.buffer.len() >= self.min_cut_bytes) {
-                self.cut()?;
+            let end = match self.split {
+                Split::Bytes => self.cut_at(self.buffer.len().min(self.piece_bytes)),
+                Split::Text => self.cut_at(text_end(&self.buffer, self.piece_bytes, self.state == State::Ended)),
+                Split::Json => self.cut_json()?,
+            };
+            if end == 0 {
+                self.incomplete_bytes = self.buffer.len();
+                return Ok(None);
             }
-            if self.ready.is_empty() {
-                if self.ended {
-                    return Ok(None);
-                }
-                self.read()?;
-            }
+            self.buffer.drain(..end);
+            self.read_bytes += end as u64;
         }
     }
 
@@ -158,48 +193,12 @@ impl<R: Input> Pieces<R> {
         Piece {
             body,
             read_bytes: self.read_bytes,
-            last: self.ended && self.ready.is_empty() && self.buffer.is_empty(),
+            last: self.state == State::Ended && self.ready.is_empty() && self.buffer.is_empty(),
         }
     }
 
-    /// Reads until a piece is full, and one byte more to detect whether it is the last one. Stops earlier if the input
-    /// pauses.
-    fn read(&mut self) -> Result<(), SplitError> {
-        let target = (self.piece_bytes + 1)
-            .max(self.min_cut_bytes)
-            .max(self.buffer.len() + 1);
-        let mut deadline = None;
-        loop {
-            let filled = self.buffer.len();
-            self.buffer.resize(target, 0);
-            let read = self.input.read(&mut self.buffer[filled..]);
-            self.buffer.truncate(filled + read.as_ref().copied().unwrap_or(0));
-            match read {
-                Ok(0) => self.ended = true,
-                Ok(_) => {}
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(error) => return Err(error.into()),
-            }
-            let is_beginning = self.split == Split::Json && self.read_bytes == 0;
-            let timeout = if is_beginning {
-                JSON_START_TIMEOUT
-            } else {
-                Duration::ZERO
-            };
-            let deadline = *deadline.get_or_insert_with(|| Instant::now() + timeout);
-            self.paused = !self.ended && !self.input.wait_readable(deadline);
-            if self.ended || self.paused || self.buffer.len() >= target {
-                return Ok(());
-            }
-        }
-    }
-
-    fn cut(&mut self) -> Result<(), SplitError> {
-        let end = match self.split {
-            Split::Bytes => self.buffer.len().min(self.piece_bytes),
-            Split::Text => text_end(&self.buffer, self.piece_bytes, self.ended),
-            Split::Json => return self.cut_json(),
-        };
+    /// Makes a piece of the first `end` bytes, and returns `end`.
+    fn cut_at(&mut self, end: usize) -> usize {
         let body = &self.buffer[..end];
         if self.split == Split::Text && str::from_utf8(body).is_err() {
             self.encoding_warning = Some("is not UTF-8");
@@ -209,33 +208,23 @@ impl<R: Input> Pieces<R> {
         if end > 0 {
             self.ready.push_back(body.to_vec());
         }
-        self.consume(end);
-        Ok(())
+        end
     }
 
-    fn cut_json(&mut self) -> Result<(), SplitError> {
-        let (bodies, end) = self.values.cut(&self.buffer, self.ended)?;
+    /// Makes pieces of the first values, and returns their length.
+    fn cut_json(&mut self) -> Result<usize, SplitError> {
+        let (mut bodies, mut end) = self.values.cut(&self.buffer, self.state == State::Ended)?;
+        // A complete array may only be waiting to learn whether it is the whole input.
+        if end == 0 && self.state == State::CutOff && self.buffer.trim_ascii_end().ends_with(b"]") {
+            (bodies, end) = self.values.cut(&self.buffer, true).unwrap_or_default();
+        }
         self.ready = bodies;
-        self.consume(end);
-        Ok(())
-    }
-
-    fn consume(&mut self, end: usize) {
-        self.buffer.drain(..end);
-        self.read_bytes += end as u64;
-        self.min_cut_bytes = match self.buffer.len() {
-            _ if end > 0 => 1,
-            short @ ..LONG_VALUE => short + 1,
-            long => long * 2,
-        };
+        Ok(end)
     }
 }
 
 /// The UTF-8 byte order mark.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-
-/// Incomplete values below this size are parsed again after every read.
-const LONG_VALUE: usize = 16 * 1024;
 
 /// The end of a piece of text with at most `limit` bytes: after the last line break, or else after the last complete
 /// character. Text that is not UTF-8 is split like bytes.
@@ -259,31 +248,72 @@ fn text_end(text: &[u8], limit: usize, ended: bool) -> usize {
 mod tests {
     use super::*;
 
-    /// Returns its bytes in portions, with or without a pause after each.
-    struct Portions<'a>(&'a [u8], usize, bool);
-
-    impl Input for Portions<'_> {
-        fn wait_readable(&self, _: Instant) -> bool {
-            self.2
-        }
-    }
-
-    impl io::Read for Portions<'_> {
-        fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-            let count = self.1.min(out.len()).min(self.0.len());
-            out[..count].copy_from_slice(&self.0[..count]);
-            self.0 = &self.0[count..];
-            Ok(count)
+    /// Pushes the input in portions. With `fill`, takes a piece only when there is no room, and otherwise after each portion.
+    fn feed(mut pieces: Pieces, mut input: &[u8], fill: bool, portion: usize) -> (Vec<Piece>, Option<SplitError>) {
+        let mut all = Vec::new();
+        loop {
+            match pieces.room() {
+                0 => {}
+                _ if input.is_empty() => pieces.end(),
+                room => pieces.push(input.split_off(..room.min(portion).min(input.len())).unwrap()),
+            }
+            if fill && pieces.room() > 0 {
+                continue;
+            }
+            match pieces.next() {
+                Ok(Some(piece)) => all.push(piece),
+                Ok(None) if pieces.is_finished() => return (all, None),
+                Ok(None) => assert!(pieces.room() > 0, "it is stuck"),
+                Err(error) => return (all, Some(error)),
+            }
         }
     }
 
     fn pieces(input: &[u8], split: Split, piece_bytes: usize, fill: bool, portion: usize) -> Vec<Piece> {
-        let mut pieces = Pieces::new(Portions(input, portion, fill), split, piece_bytes, Arrays::Documents);
-        let mut all = Vec::new();
-        while let Some(piece) = pieces.next().unwrap() {
-            all.push(piece);
-        }
+        let (all, error) = feed(Pieces::new(split, piece_bytes, Arrays::Documents), input, fill, portion);
+        assert!(error.is_none(), "{error:?}");
         all
+    }
+
+    /// The bodies before the error in JSON input, and its message.
+    fn refusal(input: &[u8], piece_bytes: usize) -> (Vec<String>, String) {
+        let (all, error) = feed(Pieces::new(Split::Json, piece_bytes, Arrays::Documents), input, true, 4);
+        let bodies = all.into_iter().map(|piece| String::from_utf8(piece.body).unwrap());
+        (bodies.collect(), error.expect("accepted").to_string())
+    }
+
+    /// All pieces that can be taken now, one after the other.
+    fn available(pieces: &mut Pieces) -> String {
+        let bodies = std::iter::from_fn(|| pieces.next().unwrap()).flat_map(|piece| piece.body);
+        String::from_utf8(bodies.collect()).unwrap()
+    }
+
+    #[test]
+    fn long_value_is_available_with_its_last_byte() {
+        let value = format!("\"{}\"", "x".repeat(100_000));
+        let (most, last) = value.split_at(value.len() - 1);
+        let mut pieces = Pieces::new(Split::Json, 1000, Arrays::Documents);
+        pieces.push(most.as_bytes());
+        assert_eq!(available(&mut pieces), "");
+        pieces.push(format!("{last}\n1\n").as_bytes());
+        assert_eq!(available(&mut pieces), format!("[{value}][1]"));
+    }
+
+    #[test]
+    fn input_that_is_cut_off_keeps_what_is_complete() {
+        for (split, input, expected) in [
+            (Split::Json, &b"1\n{}\n{\"a\":"[..], "[1,{}]"),
+            (Split::Json, b"1\n23", "[1]"),
+            (Split::Json, b"1\n[[2]", "[1]"),
+            (Split::Json, b"[1,\n2]\n", "[1,2]"),
+            (Split::Text, b"a\nb\xc3", "a\nb"),
+            (Split::Bytes, b"ab", "ab"),
+        ] {
+            let mut pieces = Pieces::new(split, 1000, Arrays::Documents);
+            pieces.push(input);
+            pieces.cut_off();
+            assert_eq!(available(&mut pieces), expected);
+        }
     }
 
     fn bodies(input: &[u8], split: Split, piece_bytes: usize, fill: bool, portion: usize) -> Vec<String> {
@@ -380,8 +410,8 @@ mod tests {
             ("[1,[2]]\n", Arrays::Alone, "[1,[2]]"),
             ("[1,[2]] [3]", Arrays::Alone, "[[1,[2]],[3]]"),
         ] {
-            let mut pieces = Pieces::new(Portions(input.as_bytes(), 99, true), Split::Json, 1000, arrays);
-            assert_eq!(pieces.next().unwrap().unwrap().body, expected.as_bytes());
+            let (all, _) = feed(Pieces::new(Split::Json, 1000, arrays), input.as_bytes(), true, 99);
+            assert_eq!(all[0].body, expected.as_bytes());
         }
     }
 
@@ -413,9 +443,8 @@ mod tests {
             ),
             ("{\0\"\0", "the input is UTF-16"),
         ] {
-            let refused = Pieces::new(Portions(input.as_bytes(), 4, true), Split::Json, 100, Arrays::Documents).next();
-            let refused = refused.expect_err(input).to_string();
-            assert!(refused.contains(expected), "{input:?}: {refused}");
+            let (bodies, refused) = refusal(input.as_bytes(), 100);
+            assert!(bodies.is_empty() && refused.contains(expected), "{input:?}: {refused}");
         }
     }
 
@@ -429,22 +458,17 @@ mod tests {
             (b"1\n\"\xebric\"\n", "the input is not UTF-8 at line 2 column 2,"),
             (b"Zo\xeb", "the input is not valid JSON"),
         ] {
-            let refused = Pieces::new(Portions(input, 4, true), Split::Json, 100, Arrays::Documents).next();
-            let refused = refused.expect_err("accepted").to_string();
+            let (_, refused) = refusal(input, 100);
             assert!(refused.starts_with(expected), "{refused}");
         }
     }
 
     #[test]
-    fn error_position_counts_from_start_of_input() {
-        let input = b"11\n22\n33 44\n55 66 oops";
-        let mut pieces = Pieces::new(Portions(input, 3, true), Split::Json, 8, Arrays::Documents);
-        let refused = loop {
-            match pieces.next() {
-                Ok(piece) => assert!(piece.is_some(), "accepted"),
-                Err(refused) => break refused.to_string(),
-            }
-        };
+    fn later_error_keeps_values_before_it_and_counts_from_start_of_input() {
+        let (bodies, refused) = refusal(b"11\n22\n33 44\n55 66 oops", 8);
+        assert_eq!(bodies.concat().replace("][", ","), "[11,22,33,44,55,66]");
+        let (bodies, _) = refusal(b"1111111\n2\nx\n", 8);
+        assert_eq!(bodies, ["[1111111]", "[2]"]);
         assert!(refused.ends_with("at line 4 column 7"), "{refused}");
     }
 }

@@ -11,7 +11,7 @@ pub(crate) const DEFAULT: &str = "http://127.0.0.1:4439";
 /// Where the admin API is.
 #[derive(Debug, Clone, Args)]
 struct AdminUrl {
-    /// The admin address of any node
+    /// The admin address of any node, or those of several separated by commas
     #[arg(
         long,
         global = true,
@@ -41,7 +41,7 @@ impl AdminArgs {
     /// See [`ApiClient::new`].
     pub(crate) fn client(&self) -> Result<ApiClient, ClientError> {
         let client = ApiClient::for_admin(or_default(&self.url.admin_url, DEFAULT), &self.trust, &self.login)?;
-        crate::advice::record_connection(client.url());
+        crate::advice::record_connection(&client.urls());
         Ok(client)
     }
 }

@@ -51,6 +51,7 @@ impl Contact {
         let silent = |_| ClientError::Unreachable {
             url: client.url().to_owned(),
             cause: format!("no status within {}", duration(STATUS_TIMEOUT)),
+            may_have_arrived: true,
         };
         let (_, status) = timeout(STATUS_TIMEOUT, api::get(&client, routes::GetCluster))
             .await

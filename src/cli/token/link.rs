@@ -16,8 +16,8 @@ use weir_server::exit::Exit;
 
 use super::expiry_after;
 use crate::client::{
-    ApiClient, ClientError, DEFAULT_URL, StreamArg, existing_stream, or_default, print_stderr, report, server_address,
-    without_login,
+    ApiClient, ClientError, DEFAULT_URL, StreamArg, existing_stream, or_default, print_stderr, report,
+    server_addresses, without_login,
 };
 use crate::cluster::AdminArgs;
 
@@ -55,8 +55,8 @@ pub(super) async fn run(admin: &AdminArgs, args: &LinkArgs, json: bool) -> Resul
     };
     let stream = &args.stream;
     let server = stream.server.as_deref().unwrap_or(or_default(&args.url, DEFAULT_URL));
-    // The link is for other people, so it must not contain a proxy login.
-    let server = without_login(server_address(server)?);
+    // The link is for other people, so it must not contain a proxy login. It can name only one node.
+    let server = without_login(server_addresses(server)?.swap_remove(0));
     let sign = |expires_at| {
         let signed = link::sign(name, &SecretHash::of(token), stream.as_str(), expires_at);
         let root = format!("{}{}", server.path().trim_end_matches('/'), STREAM_ROOT);

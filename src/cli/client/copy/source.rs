@@ -15,8 +15,9 @@ use weir_server::exit::Exit;
 use weir_server::text;
 
 use super::error::CopyError;
+use crate::client::address::server_address;
 use crate::client::error::ClientError;
-use crate::client::http::{ApiClient, FullResponse, server_address};
+use crate::client::http::{ApiClient, FullResponse};
 use crate::client::stream_name::{self, Prefix};
 use crate::client::{list, token};
 use crate::trust::TrustArgs;
