@@ -16,6 +16,8 @@ pub(crate) struct Pages<'a> {
     pub(crate) offset: String,
     /// Whether the stream is closed and was read completely.
     pub(crate) closed: bool,
+    /// Whether its writer timeout has closed it.
+    pub(crate) abandoned: bool,
     /// The incarnation that all pages must have; by default the first page's.
     incarnation: Option<String>,
     /// Reads only this many messages before the tail.
@@ -39,6 +41,7 @@ impl<'a> Pages<'a> {
             name,
             offset: offset.to_owned(),
             closed: false,
+            abandoned: false,
             incarnation: None,
             tail: None,
             begun: false,
@@ -87,6 +90,7 @@ impl<'a> Pages<'a> {
     fn advance(&mut self, response: &FullResponse) -> Result<(), ClientError> {
         self.offset = response.next_offset()?;
         self.closed = response.closed();
+        self.abandoned = response.abandoned();
         if self.incarnation.is_none() {
             self.incarnation = response.incarnation().map(ToOwned::to_owned);
         }

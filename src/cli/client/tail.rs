@@ -8,6 +8,7 @@ use clap::Args;
 use reqwest::{Method, StatusCode};
 use tokio::time::sleep;
 use weir_protocol::{Offset, StreamName, headers};
+use weir_server::exit::Exit;
 
 use crate::client::error::ClientError;
 use crate::client::http::{ApiClient, FullResponse, in_incarnation, is_text};
@@ -24,7 +25,7 @@ pub(crate) struct TailArgs {
     #[arg(value_parser = stream_name::existing)]
     pub(super) name: StreamArg,
     /// Keep printing new data until the stream is closed, even across server restarts; fails if the stream is
-    /// re-created or restored
+    /// abandoned by its writer, deleted, re-created or restored
     #[arg(short, long)]
     follow: bool,
     /// How many lines to print; -5 is short for -n 5, and +N prints from line N on
@@ -69,6 +70,7 @@ const LARGEST_WINDOW: u64 = 64 * 1024 * 1024;
 struct Position {
     offset: String,
     closed: bool,
+    abandoned: bool,
 }
 
 impl From<Pages<'_>> for Position {
@@ -76,6 +78,7 @@ impl From<Pages<'_>> for Position {
         Self {
             offset: pages.offset,
             closed: pages.closed,
+            abandoned: pages.abandoned,
         }
     }
 }
@@ -102,9 +105,10 @@ pub(crate) async fn run(client: &ApiClient, args: &TailArgs) -> Result<(), Clien
         _ => Position {
             offset: head.next_offset()?,
             closed: false,
+            abandoned: false,
         },
     };
-    if args.follow && !position.closed {
+    if args.follow {
         Follower::new(tail, position).run().await?;
     }
     Ok(())
@@ -239,7 +243,7 @@ fn begin_of_last_lines(text: &[u8], count: usize) -> usize {
     breaks.map(|(at, _)| at + 1).nth(count.saturating_sub(1)).unwrap_or(0)
 }
 
-/// Prints new messages until the stream is closed.
+/// Prints new messages until the stream ends, and says how it has ended.
 struct Follower<'a> {
     tail: Tail<'a>,
     position: Position,
@@ -270,10 +274,23 @@ impl<'a> Follower<'a> {
             match client.send(in_incarnation(request, incarnation)).await {
                 Ok(response) => self.print_response(&response)?,
                 Err(error) if error.is_transient() => self.wait(&error).await,
+                Err(error) if matches!(error.code(), Some("stream-not-found" | "stream-gone")) => {
+                    return Err(self.ended("was deleted, or has expired", Exit::NotFound));
+                }
                 Err(error) => return Err(error),
             }
         }
+        if self.position.abandoned {
+            let how = "was abandoned: its writer fell silent without closing it, so it may be incomplete";
+            return Err(self.ended(how, Exit::Conflict));
+        }
+        output::print_stderr(format!("weir: '{}' is closed", self.tail.name));
         Ok(())
+    }
+
+    fn ended(&self, how: &str, exit: Exit) -> ClientError {
+        let summary = format!("'{}' {how}", self.tail.name);
+        ClientError::Incomplete { summary, exit }
     }
 
     /// Prints a response. It is always complete, so nothing is printed twice.
@@ -287,6 +304,7 @@ impl<'a> Follower<'a> {
         }
         self.position.offset = next_offset;
         self.position.closed = response.closed();
+        self.position.abandoned = response.abandoned();
         self.cursor = response.header(headers::STREAM_CURSOR).map(ToOwned::to_owned);
         Ok(())
     }

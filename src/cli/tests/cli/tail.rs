@@ -37,7 +37,34 @@ fn follow_ends_when_stream_closes() {
     server.stream(&["append", "log", "last\n", "--close"]).ok();
     assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "last");
     assert_eq!(tail.wait(), 0);
-    assert!(tail.err.recv().is_err(), "it complained");
+    assert_eq!(Vec::from_iter(&tail.err), ["weir: 'log' is closed"]);
+}
+
+#[test]
+fn follow_says_that_stream_was_abandoned_or_deleted() {
+    let server = Server::start(Storage::Memory);
+    let text = ("content-type", "text/plain");
+    server.send("PUT", "dead", &[text, ("weir-writer-timeout", "1")], "half\n");
+    // The first command usually sees the end while it follows, and the others find it at their start.
+    for (lines, out) in [("-n1", "half\n"), ("-n1", "half\n"), ("-n0", "")] {
+        let done = server.stream(&["tail", "-f", "dead", lines]);
+        assert_eq!((done.code, done.out.as_str()), (5, out));
+        assert!(done.err.starts_with("error: 'dead' was abandoned"), "{}", done.err);
+    }
+    assert_eq!(server.stream(&["tail", "dead"]).ok(), "half\n");
+
+    // A fork keeps the name of its deleted source, which then gets another status.
+    for (name, has_fork) in [("plain", false), ("source", true)] {
+        server.send("PUT", name, &[text], "first\n");
+        if has_fork {
+            server.stream(&["fork", name, "fork"]).ok();
+        }
+        let mut tail = Running::start(server.command(&["tail", "-f", name]));
+        assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "first");
+        server.stream(&["delete", name]).ok();
+        assert_eq!(tail.wait(), 4);
+        tail.until_it_says(&format!("error: '{name}' was deleted"));
+    }
 }
 
 #[test]
@@ -102,7 +129,7 @@ fn follow_survives_restarts_without_duplicates() {
         server.stream(&["close", "log"]).ok();
         assert_eq!(tail.wait(), 0);
         assert!(tail.out().recv().is_err(), "it printed more than was appended");
-        assert!(tail.err.recv().is_err(), "it complained without a cause");
+        assert_eq!(Vec::from_iter(&tail.err), ["weir: 'log' is closed"]);
     }
 }
 
