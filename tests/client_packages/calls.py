@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from unittest import mock
 
+import httpx
 from gateway import Gateway
 from support import NODES, UNHURRIED, Case, collect, new_name, weir
 from weir_client import AsyncWeir, RestartError, Weir, WeirError
@@ -45,6 +46,19 @@ class Calls(Case):
             self.assertEqual(client.request("POST", "/other").text, "<html>")
             gateway.rule = lambda exchange: exchange.respond(200, {"stream-next-offset": "1"}, [b"OK"])
             self.assertEqual(client.append("a", [1], incarnation="1").offset, "1")
+
+    def test_slow_upload_gets_its_time_after_three_timeouts(self):
+        timeouts = []
+
+        async def send(_, request, **__):
+            timeouts.append(request.extensions["timeout"]["write"])
+            if timeouts[-1] < 50:
+                raise httpx.WriteTimeout("the upload takes 50 s")
+            return httpx.Response(200, headers={"stream-next-offset": "1"}, request=request)
+
+        with mock.patch.object(httpx.AsyncClient, "send", send), Weir(NODES) as client:
+            client.append("a", ["x" * 3_000_000], incarnation="1")
+        self.assertEqual(timeouts[:-1], [5, 5, 5])
 
     def test_wrong_path_does_not_mean_that_the_stream_is_missing(self):
         with Weir(f"{NODES[0]}/weir", **UNHURRIED) as lost:

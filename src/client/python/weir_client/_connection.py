@@ -37,6 +37,8 @@ CONNECT_SECONDS = 1
 LONG_POLL_SECONDS = 60
 # The timeout doubles after so many in a row: the cluster may be slow instead of silent.
 TIMEOUTS_PER_DOUBLING = 3
+# A slow upload looks like a silent node. So when the timeout doubles, a body also gets the time that it takes at this rate.
+UPLOAD_BYTES_PER_SECOND = 50_000
 STORE_INTERVAL_SECONDS = 0.1
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 # Those of tracers, and those that httpx adds itself. Any other may name a user to a gateway.
@@ -311,6 +313,8 @@ class Connection:
         url = self._url(node, call, secret)
         if url.params.get("live") == "long-poll":
             silence += LONG_POLL_SECONDS
+        if patience > 1 and not call.is_bulk:
+            silence += len(call.body) / UPLOAD_BYTES_PER_SECOND
         timeout = httpx.Timeout(silence, connect=connect)
         request = self._http.build_request(call.method, url, headers=headers, content=call.body, timeout=timeout)
         cookie = request.headers.get("cookie") if self._http.cookies else None
