@@ -50,6 +50,41 @@ test("the shell commands send back the offsets and incarnations that they have g
   assert.deepEqual(await stored("account"), [])
 })
 
+test("the first workers and the receiver print an order", async () => {
+  const [[js], [python], [receiver]] = ["js", "python", "ts"].map((language) => snippets("workers.md", language))
+  const hookPort = basePort + 25
+  const server = `
+    import { serve } from "@hono/node-server"
+    import { Hono } from "hono"
+    import { Weir } from "weir-client"
+    const weir = new Weir({ nodes: "${node}" })
+    const handler = (message, { stream }) => console.log(stream, message)
+    const app = new Hono()
+    ${receiver.replace("https://example.org", `http://127.0.0.1:${hookPort}`)}
+    serve({ fetch: app.fetch, hostname: "127.0.0.1", port: ${hookPort} })`
+  await run("weir stream create orders/1 --content-type application/json && weir stream append orders/1 42", { WEIR_URL: node })
+  const inNode = "node --input-type=module -e"
+  for (const [command, CODE] of [[inNode, js], [`"$PYTHON" -u -c`, python], [inNode, server]]) {
+    const worker = start(`${command} "$CODE"`, { CODE })
+    await worker.prints(/^orders\/1 42$/m)
+    await worker.kill()
+    await run("weir subscription delete billing", { WEIR_URL: node })
+  }
+})
+
+test("the receiver for Flask fits the package's signature, and passes on its status", async () => {
+  // Flask and `cryptography` are not installed here. The packages' own tests run a real receiver.
+  const CODE = `
+from unittest.mock import Mock, create_autospec
+from weir_client import Weir
+weir, handler, request = create_autospec(Weir, instance=True), print, Mock(get_data=lambda: b"{}", headers={})
+weir.receiver.return_value = lambda body, headers: 202 if (body, headers) == (b"{}", {}) else 400
+app = Mock(post=lambda path: lambda route: route)
+${snippets("reference/clients.md", "python").join("\n")}
+print(billing())`
+  assert.equal(await run(`"$PYTHON" -c "$CODE"`, { CODE }), "('', 202)\n")
+})
+
 test("the snippets with other packages store what they get", async () => {
   await runModule(snippets("reference/clients.md", "js").join("\n"))
   assert.deepEqual(await stored("official"), hello.slice(0, 1))
