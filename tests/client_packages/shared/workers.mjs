@@ -232,12 +232,15 @@ await describe("workers", () => {
     // A busy machine may delay all renewals of a short lease. Without renewals, each length fails.
     for (const leaseMs of [3000, 12_000, 48_000]) {
       const subject = await subjectWith({ a: [1, 2] })
-      const handle = ({ message, attempt }) => message === 1 && attempt === 1 && sleep(2 * leaseMs)
-      const workers = await Promise.all(range(2).map(() => subject.work(handle, { leaseMs })))
-      const steps = () => workers.flatMap((worker) => worker.steps)
-      await until(() => steps().some(({ message }) => message === 2))
+      const turn = withResolvers()
+      const workers = await Promise.all(range(2).map(() => subject.work(() => turn.promise, { leaseMs })))
+      const messages = () => workers.flatMap((worker) => seen(worker, "a"))
+      await until(() => messages().length > 0)
+      await sleep(1.5 * leaseMs)
+      turn.resolve()
+      await until(() => messages().includes(2))
       await stop(...workers)
-      if (steps().length === 2 && steps()[0].attempt === 1) return
+      if (messages().length === 2) return
     }
     assert.fail("the other worker has taken the stream")
   })
