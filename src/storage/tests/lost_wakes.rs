@@ -85,8 +85,9 @@ impl World {
             history: head.history.encode(),
             incarnation: head.incarnation.id,
             tail: head.next_offset.position(),
-            gone: false,
+
             base: head.fork.map_or(0, |(_, offset)| offset.position()),
+            ..StreamPosition::default()
         });
         position.unwrap_or_default()
     }
@@ -164,7 +165,7 @@ impl World {
                 id: "s".to_owned(),
                 number: known.number,
                 seen,
-                matched: None,
+                ..Watcher::default()
             };
             self.in_flight.push(InFlight::Watch {
                 stream,

@@ -127,7 +127,7 @@ fn change_subscription(parent: &mut Tiered, draws: &mut Draws) {
                 id,
                 number: 7,
                 seen: StreamPosition::default(),
-                matched: None,
+                ..Watcher::default()
             };
             (draws.stream(), Action::Watch(watcher))
         }

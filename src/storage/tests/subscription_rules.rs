@@ -288,6 +288,7 @@ impl History {
                 stream,
                 seen,
                 is_whole,
+                kept: Vec::new(),
             }
         };
         entries("n", "o", 9).into_iter().map(note).collect()
@@ -321,7 +322,7 @@ impl History {
                         id: id.to_owned(),
                         number: known.number,
                         seen: link.seen.clone(),
-                        matched: None,
+                        ..Watcher::default()
                     };
                     match self.run(stream, Action::Watch(watcher)).into_result() {
                         Ok(Response::Moved(now)) => moved.push((stream.clone(), now)),
