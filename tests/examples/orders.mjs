@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { before, test } from "node:test"
 import { basePort, blocks, docs, home, run, start, until } from "./reader.mjs"
-import { hookPort, rowOf } from "./workers.mjs"
+import { hookPort, isIdle, rowOf } from "./workers.mjs"
 
 const [startAll, firstOrder, rebuild, showRebuilt, removeOld, startWebhook] = blocks("event-sourcing.md", "sh")
 const [startServer, startWorker, startShipping] = startAll.split("\n")
@@ -20,11 +20,6 @@ const stored = async (name) => (await fetch(`${node}/v1/stream/${name}`)).json()
 const query = async () => (await fetch(`${api}/orders`)).json()
 const send = async (method, path, body) => (await fetch(`${api}/orders/${path}`, { method, body })).status
 const addItem = async (id, cents) => assert.equal(await send("POST", `${id}/items`, JSON.stringify({ item: "tea", cents })), 204)
-
-async function isIdle(subscription) {
-  const response = await fetch(`${node}/v1/stream/__ds/subscriptions/${subscription}`)
-  return (await response.json()).condition === "idle"
-}
 
 /** Runs a worker that is killed right after its nth change of the database, before it can tell Weir. */
 async function crashAfter(changes) {

@@ -4,7 +4,7 @@ import { cpSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { before, test } from "node:test"
 import { ask, basePort, blocks, docs, home, openChat, openTab, run, shows, start, texts, until } from "./reader.mjs"
-import { scriptedAnswer } from "./workers.mjs"
+import { isIdle, scriptedAnswer } from "./workers.mjs"
 
 const [, startAll] = blocks("sessions.md", "sh")
 const [startWorker, startSidebar, startPage] = startAll.replaceAll(".venv/bin/python", `"$PYTHON"`).split("\n")
@@ -21,11 +21,6 @@ const isAnswering = (name) => until(async () => (await texts(page)).at(-1) === `
 
 /** Lets a worker's model finish its answer to a question. */
 const finish = (name, question) => writeFileSync(join(home, `${name}-${question}`), "")
-
-async function isIdle() {
-  const response = await fetch(`${node}/v1/stream/__ds/subscriptions/agent`)
-  return (await response.json()).condition === "idle"
-}
 
 async function newSession() {
   await page.goto(new URL("/", page.url()).href)
@@ -89,7 +84,7 @@ test("after a kill, another worker answers once", async () => {
   finish("c", "kill")
   worker = launchWorker("c")
   await shows(page, ["kill", "c: [kill]"])
-  await until(isIdle)
+  await until(() => isIdle("agent"))
   assert.equal((await eventsOf(page)).filter(({ type }) => type === "end").length, 1)
 })
 
@@ -120,7 +115,7 @@ test("questions that come again get no second answer", async () => {
   await worker.kill()
   await run("weir subscription delete agent", { WEIR_URL: node })
   worker = launchWorker("d")
-  await until(isIdle)
+  await until(() => isIdle("agent"))
   assert.deepEqual(await eventsOf(page), events)
 })
 

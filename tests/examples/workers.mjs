@@ -20,6 +20,13 @@ export function scriptedAnswer(question) {
   return `You asked: “${question}” ${script} `
 }
 
+/** Whether a subscription of a server without authentication has handled everything. A new one has yet to find its streams. */
+export async function isIdle(subscription) {
+  const response = await fetch(`http://127.0.0.1:${basePort}/v1/stream/__ds/subscriptions/${subscription}`)
+  const { condition, linked_streams } = await response.json()
+  return condition === "idle" && linked_streams > 0
+}
+
 /** An order's row in a projection, such as "paid 630". */
 export function rowOf(stream, projection = "totals-1") {
   const file = join(home, `${projection}.db`)
