@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 
 const NATS_BATCH = 1000
 const NATS_ACK_INTERVAL = 250
+const NATS_UNAVAILABLE = 10008
 
 const plan = JSON.parse(process.argv[2])
 const now = () => Number(process.hrtime.bigint()) / 1e9
@@ -33,17 +34,31 @@ async function weirClient() {
   return new Weir({ nodes: plan.urls })
 }
 
+/** While many consumers begin at once, JetStream may have no leader for a request, or not respond. */
+async function onceAvailable(request) {
+  for (;;) {
+    try {
+      return await request()
+    } catch (error) {
+      if (error.code !== NATS_UNAVAILABLE && error.name !== "TimeoutError") throw error
+      await sleep(1000)
+    }
+  }
+}
+
 async function natsClient() {
   const { connect } = await import("@nats-io/transport-node")
   const { jetstream, jetstreamManager } = await import("@nats-io/jetstream")
   report.began = now()
   const connection = await connect({ servers: plan.urls[0] })
-  const options = { timeout: 120_000 }
+  const options = { timeout: 20_000 }
   const manager = await jetstreamManager(connection, options)
   async function consume(name, subjects, settings, consumeOptions) {
     const filter_subject = `events.${plan.prefix}.${subjects}`
-    await manager.consumers.add("events", { durable_name: name, filter_subject, ack_policy: "explicit", ...settings })
-    const consumer = await jetstream(connection, options).consumers.get("events", name)
+    const consumer = await onceAvailable(async () => {
+      await manager.consumers.add("events", { durable_name: name, filter_subject, ack_policy: "explicit", ...settings })
+      return jetstream(connection, options).consumers.get("events", name)
+    })
     return consumer.consume(consumeOptions)
   }
   return { connection, consume }
