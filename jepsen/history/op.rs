@@ -390,11 +390,7 @@ impl Op {
             Self::Release { .. } => "release",
             Self::Events { .. } => "events",
             Self::Webhook { .. } => "webhook",
-            Self::Queue { request, .. } => match request {
-                QueueRequest::Create { .. } => "subscribe",
-                QueueRequest::Take { .. } => "take",
-                QueueRequest::Report(_) => "report",
-            },
+            Self::Queue { .. } => "queue",
         }
     }
 }

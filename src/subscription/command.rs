@@ -58,6 +58,7 @@ impl Command {
 
 /// The action of a command.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
+#[allow(clippy::large_enum_variant, reason = "a command is decoded, applied and dropped")]
 pub enum Action {
     /// Create a subscription, or confirm an identical one.
     #[prost(message, tag = "4")]

@@ -6,7 +6,8 @@ pub const MAX_ID_BYTES: usize = 512;
 /// The largest webhook response body that is read, in bytes.
 pub const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
-/// Streams that one subscription may be linked to, whether they were named or match its pattern.
+/// Streams that one subscription may be linked to, whether they were named or match its pattern. A worker subscription has no
+/// limit, as it must skip nothing.
 pub const MAX_LINKS: usize = 1_000_000;
 
 /// Streams that one webhook, claim or description lists. Those with pending data come first.

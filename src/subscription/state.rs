@@ -286,7 +286,8 @@ impl Subscription {
     pub fn condition(&self) -> Condition {
         if let Some(queue) = self.queue {
             return match queue.ready_at {
-                None => Condition::Idle,
+                None if self.watches_all() => Condition::Idle,
+                None => Condition::Awake,
                 Some(_) if self.failures > 0 => Condition::Failing,
                 Some(_) if queue.is_unattended => Condition::Unclaimed,
                 Some(_) if queue.failing_streams > 0 => Condition::Failing,

@@ -23,7 +23,12 @@ impl Locks {
     pub(super) async fn lock(&self, path: &str) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.0.lock();
-            locks.retain(|_, lock| lock.strong_count() > 0);
+            if locks.len() == locks.capacity() {
+                locks.retain(|_, lock| lock.strong_count() > 0);
+                // Otherwise a nearly full map would be searched for every lock.
+                let held = locks.len();
+                locks.reserve(held);
+            }
             let lock = locks.get(path).and_then(Weak::upgrade).unwrap_or_default();
             locks.insert(path.to_owned(), Arc::downgrade(&lock));
             lock

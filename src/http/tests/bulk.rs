@@ -236,8 +236,8 @@ async fn control_paths_are_no_streams() {
 }
 
 #[tokio::test]
-async fn client_without_append_right_is_refused_before_body() {
-    let (front, _policy) = guarded(&["read:/"], &["s"]).await;
+async fn client_that_may_neither_read_nor_append_is_refused_before_body() {
+    let (front, _policy) = guarded(&["create+delete+subscribe:/"], &["s"]).await;
     let (_sender, unsent) = fed();
     let headers = [JSON, ("authorization", &bearer(0))];
     front

@@ -203,7 +203,7 @@ async fn send(front: &Front, method: &str, rest: &str, authorization: &str, body
         .await
 }
 
-const PATHS: [&str; 11] = [
+const PATHS: [&str; 15] = [
     "jwks.json",
     "subscriptions",
     "subscriptions/s",
@@ -215,6 +215,10 @@ const PATHS: [&str; 11] = [
     "subscriptions/s/callback",
     "subscriptions/s/release",
     "subscriptions/s/answers",
+    "subscriptions/s/take",
+    "subscriptions/s/report",
+    "subscriptions/s/retry",
+    "subscriptions/s/skip",
 ];
 
 /// How many kinds of paths the handler distinguishes.
@@ -222,7 +226,15 @@ fn kinds_of_paths() -> usize {
     let source = include_str!("../request/route.rs");
     let variants = source.split_once("enum Resource {").unwrap().1;
     let variants = variants.split_once("    Unknown,\n}").unwrap().0;
-    variants.lines().filter(|line| line.ends_with(',')).count()
+    let operations = source.split_once("enum QueueOperation {").unwrap().1;
+    let operations = operations.split_once('}').unwrap().0;
+    // The variant `Queue` stands for these.
+    variants
+        .lines()
+        .chain(operations.lines())
+        .filter(|line| line.ends_with(','))
+        .count()
+        - 1
 }
 
 /// All rights that a request needs, and whether it needs a login. `None` if nothing is served there.
@@ -235,7 +247,7 @@ fn needed(path: &str, method: &str) -> Option<(&'static [Right], bool)> {
         ("subscriptions" | "/answers", "GET")
         | ("", "GET" | "DELETE")
         | ("/streams/x", "DELETE")
-        | ("/claim", "POST") => (&[Right::Subscribe], true),
+        | ("/claim" | "/take" | "/report" | "/retry" | "/skip", "POST") => (&[Right::Subscribe], true),
         _ => return None,
     })
 }
@@ -264,9 +276,14 @@ async fn every_subscription_operation_needs_matching_rights() {
         "type": "pull-wake", "pattern": "a/*", "wake_stream": "w", "streams": ["x"],
         "worker": "me", "wake_id": "1", "generation": 1,
     });
-    let update = json!({"pending_only": true});
     for path in PATHS {
-        let body = if path.ends_with("update") { &update } else { &body };
+        let body = &match path.rsplit('/').next() {
+            Some("update") => json!({"pending_only": true}),
+            Some("take") => json!({"worker": "me"}),
+            Some("report") => json!({"streams": []}),
+            Some("retry" | "skip") => json!({"path": "x"}),
+            _ => body.clone(),
+        };
         for method in ["GET", "PUT", "POST", "DELETE", "PATCH"] {
             let needed = needed(path, method);
             for (number, rights) in logins.iter().enumerate() {

@@ -8,7 +8,7 @@ use weir_mutant::{BREACHES, MUTANTS};
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 56] = [
+const PLACES: [(&str, &str, usize); 57] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/consensus/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/replication/group/reader/mod.rs", 1),

@@ -71,7 +71,7 @@ impl Subscription {
     }
 
     /// Whether a stream that matches the pattern can be linked. If not, sets `is_full`, which operators can see.
-    pub(super) fn admit_match(&mut self, stream: &str, context: &Context) -> bool {
+    fn admit_match(&mut self, stream: &str, context: &Context) -> bool {
         let has_room =
             !context.rules.limits_growth() || self.link_count() < MAX_LINKS || self.links.contains_key(stream);
         if !has_room {
@@ -275,7 +275,10 @@ impl Subscription {
             link.seen.gone |= seen.gone;
         } else {
             missed += u64::from(link.is_pending());
-            link.seen = seen.clone();
+            link.seen = StreamPosition {
+                details: None,
+                ..seen.alone()
+            };
             link.trimmed_bytes = 0;
             link.cursor = begin_at_base(seen.clone()).cursor;
         }

@@ -187,7 +187,7 @@ impl Subscription {
             return Ok(());
         }
         for (stream, seen) in scan.found.pairs() {
-            if self.links.contains_key(stream) || !self.admit_match(stream, context) {
+            if self.links.contains_key(stream) {
                 continue;
             }
             let mut link = Linked::queued(seen.clone(), context);
@@ -211,7 +211,7 @@ impl Subscription {
     fn follow_change(&mut self, change: &Notify, context: &Context) -> Result<Response, Refusal> {
         self.check_number(change.number)?;
         let Notify { stream, seen, .. } = change;
-        if change.is_match && !self.links.contains_key(stream) && self.admit_match(stream, context) {
+        if change.is_match && !self.links.contains_key(stream) {
             let link = Linked {
                 // Otherwise the stream's group has rules by which no watch stays.
                 watched: seen.details.is_some(),

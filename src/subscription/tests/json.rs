@@ -145,6 +145,7 @@ fn every_field_of_a_subscription_is_understood() {
         wake_stream: Some("r/w".to_owned()),
         lease_ttl_ms: Some(1000),
         pending_only: true,
+        start: Some("beginning".to_owned()),
         description: Some("d".to_owned()),
     };
     let mut config = Config::parse(text(&request).as_bytes()).unwrap();
@@ -157,6 +158,7 @@ fn every_field_of_a_subscription_is_understood() {
         config,
         Config {
             streams,
+            from_start: true,
             ..subscription().config
         }
     );
