@@ -15,6 +15,8 @@ T = TypeVar("T")
 
 Loop = asyncio.AbstractEventLoop
 
+# How long a signal may wait for its handler.
+SIGNAL_SECONDS = 0.5
 FOREVER_SECONDS = 1e9
 
 # By process id, as a forked process lacks its parent's threads.
@@ -70,7 +72,15 @@ class Threads:
         """Unlike setting an event, opening it cannot block while a signal handler interrupts the waiting thread."""
         lock = threading.Lock()
         lock.acquire()
-        return Latch(lock.release, lock.acquire)
+
+        def wait() -> bool:
+            # Only the main thread runs signal handlers, and it is not interrupted if the kernel has chosen another thread.
+            timeout = SIGNAL_SECONDS if threading.current_thread() is threading.main_thread() else -1
+            while not lock.acquire(timeout=timeout):
+                pass
+            return True
+
+        return Latch(lock.release, wait)
 
 
 class LastingExecutor(ThreadPoolExecutor):
