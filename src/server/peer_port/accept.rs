@@ -49,7 +49,11 @@ async fn admit(
     let is_local = is_local_connection(stream.peer_addr()?.ip(), stream.local_addr()?.ip());
     let current = trust.borrow().clone();
     let is_tls = begins_tls(&stream).await?;
-    if current.admits_unproven(is_local) && !is_tls {
+    if current.admits_unproven(is_local) && (current.proofs.is_empty() || !is_tls) {
+        if is_tls {
+            // The response in plain text tells the caller that this node runs, and that only TLS is in the way.
+            *refused.lock() = Some(Instant::now());
+        }
         let ended = ended(trust, move |trust| trust.admits_unproven(is_local));
         return Ok(Trusted::boxed(stream, ended, None));
     }
