@@ -157,7 +157,10 @@ impl<'v, 'h> Wakes<'v, 'h> {
             };
             findings.figure("replaced", 1);
             let is_after_fault = |fault_ns: &u64| (*fault_ns..fault_ns + self.lease_ns).contains(&next_ns);
-            if self.has_ended(*generation, next_ns) || faults.iter().any(is_after_fault) {
+            if self.has_ended(*generation, next_ns)
+                || self.may_await_retry(*generation)
+                || faults.iter().any(is_after_fault)
+            {
                 continue;
             }
             without_reason += 1;
@@ -171,6 +174,17 @@ impl<'v, 'h> Wakes<'v, 'h> {
                 });
             }
         }
+    }
+
+    /// An append replaces a webhook that waits for its retry. Only a callback shows that Weir has heard the receiver.
+    fn may_await_retry(&self, generation: u64) -> bool {
+        let is_posted =
+            |operation: &&Operation| matches!(operation.op, Op::Webhook { generation: of, .. } if of == generation);
+        let is_heard = |operation: &&Operation| {
+            matches!(operation.op, Op::Acknowledge { generation: of, .. } if of == generation)
+                && told(operation).is_some()
+        };
+        self.operations.iter().any(is_posted) && !self.operations.iter().any(is_heard)
     }
 
     /// Whether the worker of a wake may have ended it before `ns`, or have lost its lease.

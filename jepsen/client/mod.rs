@@ -10,6 +10,7 @@
 //! | `perform` | Sends an operation as a request, and records the response |
 //! | `live` | Long-poll and SSE |
 //! | `subscription` | Requests to the control paths of subscriptions |
+//! | `queue` | Requests of a worker to its worker subscription |
 //! | `policy` | Requests to the admin API for policies and usage |
 //! | `final_reads` | Reads every stream from every node at the end |
 
