@@ -51,6 +51,9 @@ pub struct Work {
     /// A later stream of the same name. The link stays with the deleted one until a worker has handled the delete.
     #[prost(message, optional, tag = "6")]
     pub next: Option<StreamPosition>,
+    /// Whether a stream with messages came and went between the deleted one and the next, and no worker has handled that.
+    #[prost(bool, tag = "7")]
+    pub has_missed_stream: bool,
 }
 
 /// A worker's hold on a stream.

@@ -20,6 +20,9 @@ crate::suite! {
     recreated_stream_follows_the_delete_of_the_earlier_one,
     trim_is_reported_unless_the_worker_has_passed_it,
     restore_fences_workers_and_ends_missing_streams,
+    skip_leaves_the_stream_with_its_running_attempt,
+    streams_of_silent_workers_are_taken_one_by_one,
+    stream_between_two_others_of_its_name_is_reported_as_missed,
 }
 
 const ID: &str = "s";
@@ -267,4 +270,62 @@ fn restore_fences_workers_and_ends_missing_streams(store: &mut Store) {
     assert_eq!(state(store).links["shorter"].position(), 0);
     let ended = take_one(store);
     assert!(ended.path == "lost" && ended.deleted && ended.epoch > held[0].epoch + 1_000_000);
+}
+
+fn skip_leaves_the_stream_with_its_running_attempt(store: &mut Store) {
+    begin(store, &["a"]);
+    store.append("a", text("two")).unwrap();
+    relay(store);
+    report(store, &take_one(store), 0, fails);
+    store.pass_seconds(2);
+    let running = take_one(store);
+    let stream = "a".to_owned();
+    run(store, ID, Action::Skip(Skip { stream, from: 0, to: 3 })).unwrap();
+    assert!(take(store, 1).is_empty());
+    assert!(report(store, &running, 0, fails));
+    let next = take_one(store);
+    assert_eq!(
+        (position(&next), next.attempt, state(store).condition()),
+        (3, 1, Condition::Awake)
+    );
+}
+
+fn streams_of_silent_workers_are_taken_one_by_one(store: &mut Store) {
+    begin(store, &["a", "b", "c"]);
+    for _ in 0..2 {
+        assert_eq!(take(store, 5).len(), 3);
+        store.pass_seconds(10);
+    }
+    for path in ["a", "b", "c"] {
+        let [alone] = &take(store, 5)[..] else {
+            panic!("{path} is not taken alone")
+        };
+        assert_eq!(alone.path, path);
+        assert!(take(store, 5).is_empty());
+        assert!(path == "a" || report(store, alone, 3, |_| {}));
+        store.pass_seconds(1);
+    }
+    assert_eq!(state(store).queue.unwrap().failing_streams, 1);
+}
+
+fn stream_between_two_others_of_its_name_is_reported_as_missed(store: &mut Store) {
+    let replace = |message| {
+        store.created("a", text_stream());
+        store.append("a", text(message)).unwrap();
+        relay(store);
+    };
+    begin(store, &["a"]);
+    report(store, &take_one(store), 3, |_| {});
+    store.delete("a").unwrap();
+    replace("two");
+    let early = take_one(store);
+    store.delete("a").unwrap();
+    replace("six");
+    report(store, &early, 3, |progress| progress.deleted = true);
+    let ended = take_one(store);
+    assert_eq!((early.missed, ended.deleted, ended.missed), (false, true, true));
+    report(store, &ended, 3, |progress| progress.deleted = true);
+    let last = take_one(store);
+    assert_eq!((last.deleted, last.missed), (false, false));
+    assert_eq!(state(store).missed_streams, 1);
 }

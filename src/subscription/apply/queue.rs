@@ -43,12 +43,14 @@ impl Subscription {
         let mut ready = Vec::from_iter(self.links.iter_mut().filter(is_ready));
         ready.sort_by_key(|(_, link)| link.ready_at());
         ready.truncate(take.max_streams as usize);
+        let ready = separate_suspects(ready, self.config.lease_ttl_ms, context);
         let epoch = self.generation + EPOCHS_PER_LEASE;
         let mut taken = std::collections::BTreeMap::new();
         for (stream, link) in ready {
-            let has_missed = link.resumes_at() > link.position();
+            let has_gap = link.resumes_at() > link.position();
             let holder = take.worker.clone();
             let work = link.work.get_or_insert_default();
+            let has_missed = has_gap || work.has_missed_stream;
             let expired = work.lease.replace(Lease {
                 epoch,
                 holder,
@@ -103,23 +105,28 @@ impl Subscription {
             return;
         };
         let has_moved = link.advance_to(&progress);
-        let ends_stream = progress.deleted && link.seen.gone;
         let work = link.work.get_or_insert_default();
+        let was_told = work.lease.as_ref().is_some_and(|lease| lease.has_missed);
+        let ends_stream = progress.deleted && link.seen.gone && (was_told || !work.has_missed_stream);
         if has_moved || ends_stream {
-            let has_missed = work.lease.as_mut().map(|lease| std::mem::take(&mut lease.has_missed));
-            self.missed_streams += u64::from(has_missed == Some(true));
+            if let Some(lease) = work.lease.as_mut().filter(|_| was_told) {
+                lease.has_missed = false;
+                work.has_missed_stream = false;
+                self.missed_streams += 1;
+            }
             work.attempts = 1;
             work.error = None;
         }
         if ends_stream {
             return self.end_stream(&progress.stream, context);
         }
-        if progress.error.is_some() {
+        // Without an attempt, the error is that of a step which was skipped while it ran.
+        if progress.error.is_some() && work.attempts > 0 {
             let delay = jittered(backoff_ms(work.attempts, LONGEST_RETRY_MS), context.random.1);
             work.lease = None;
             work.error = progress.error;
             work.ready_at = Some(context.now + delay);
-        } else if progress.done {
+        } else if progress.done || progress.error.is_some() {
             // The worker has not attempted the next step.
             work.attempts = work.attempts.saturating_sub(1);
             work.lease = None;
@@ -160,10 +167,14 @@ impl Subscription {
             ));
         }
         let mut work = Work {
-            has_handled_close: link.work.as_ref().is_some_and(|work| work.has_handled_close),
-            next: link.work.as_ref().and_then(|work| work.next.clone()),
-            ..Work::default()
+            attempts: 0,
+            error: None,
+            ..link.work.clone().unwrap_or_default()
         };
+        // A running attempt keeps its lease, or the next message would be handled beside it.
+        if work.lease.is_none() {
+            work.ready_at = None;
+        }
         if link.resumes_at() > link.position() {
             link.cursor = Some(link.resumes_at());
             self.missed_streams += 1;
@@ -172,6 +183,7 @@ impl Subscription {
         } else if link.has_unhandled_close() {
             work.has_handled_close = true;
         } else if link.seen.gone {
+            self.missed_streams += u64::from(work.has_missed_stream);
             self.end_stream(&skip.stream, context);
             return Ok(());
         }
@@ -258,7 +270,7 @@ impl Subscription {
             link.seen.gone = true;
             let next = work.next.get_or_insert_with(|| seen.alone());
             if next.incarnation < seen.incarnation {
-                self.missed_streams += u64::from(next.tail > next.base);
+                work.has_missed_stream |= next.tail > next.base;
                 *next = seen.alone();
             }
             next.merge(seen);
@@ -322,6 +334,27 @@ impl Subscription {
         self.match_at = Some(context.now);
         self.generation += RESTORED_GENERATIONS * EPOCHS_PER_LEASE;
     }
+}
+
+/// Keeps one of the streams whose workers have gone silent twice, and puts the others off by a different time each.
+///
+/// If one of them has a message that ends the process, the others would otherwise be taken with it, and share its blame, for ever.
+fn separate_suspects<'a>(
+    ready: Vec<(&'a String, &'a mut Linked)>,
+    lease_ms: u64,
+    context: &Context,
+) -> Vec<(&'a String, &'a mut Linked)> {
+    let is_suspect = |work: &Work| work.lease.is_some() && work.attempts > 1;
+    let (suspects, mut others): (Vec<_>, Vec<_>) = ready
+        .into_iter()
+        .partition(|(_, link)| link.work.as_ref().is_some_and(is_suspect));
+    let spacing = (lease_ms / suspects.len().max(1) as u64).clamp(1, FIRST_RETRY_MS);
+    let mut suspects = suspects.into_iter();
+    others.extend(suspects.next());
+    for (place, (_, link)) in (1..).zip(suspects) {
+        link.work.get_or_insert_default().ready_at = Some(context.now + place * spacing);
+    }
+    others
 }
 
 impl Linked {
