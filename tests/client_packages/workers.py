@@ -62,6 +62,32 @@ def work(client=weir, **options):
         self.assertEqual(self.rest(), [(2, 1), (3, 1)])
         return result
 
+    def test_coroutine_that_a_handler_returns_is_awaited(self):
+        seen = []
+
+        async def send(message):
+            seen.append(message)
+
+        async def handle(message, delivery):
+            return send(message)
+
+        self.work_async(handle)
+        self.assertEqual(seen, [1, 2, 3])
+
+    def test_generator_handles_nothing(self):
+        errors, stop = [], threading.Event()
+
+        def handle(message, delivery):
+            yield message
+
+        def on_error(error, stream):
+            errors.append(error)
+            stop.set()
+
+        weir.work(self.name, self.stream, handle, on_error=on_error, stop=stop)
+        self.assertIsInstance(errors[0], TypeError)
+        self.assertEqual(self.rest(), [(1, 2), (2, 1), (3, 1)])
+
     def test_sigterm_ends_the_program_after_the_running_handler(self):
         result = self.run_worker("interrupt = lambda: os.kill(os.getpid(), signal.SIGTERM)\nwork()\nprint('went on')")
         self.assertEqual((result.returncode, result.stderr), (0, ""))

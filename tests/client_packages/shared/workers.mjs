@@ -119,6 +119,22 @@ await describe("workers", () => {
     assert.equal(worker.steps[0].key, worker.steps[2].key)
   })
 
+  test("a stream that comes back waits for the handler that still runs", async () => {
+    const subject = await subjectWith({ a: [1, 2] })
+    const thaw = withResolvers()
+    const worker = await subject.work(({ message }) => (message === 1 ? thaw.promise : undefined))
+    await untilSeen(worker, "a", [1])
+    await subject.control("DELETE")
+    await subject.send("PUT", "b", [3])
+    await until(async () => (await subject.control("GET")).json.linked_streams === 2, POLLING)
+    await subject.send("POST", "b", [4])
+    await until(() => seen(worker, "b").includes(4))
+    assert.deepEqual(seen(worker, "a"), [1])
+    thaw.resolve()
+    await untilSeen(worker, "a", [1, 1, 2])
+    await stop(worker)
+  })
+
   test("many streams share their requests", async () => {
     const subject = await subjectWith(Object.fromEntries(range(60).map((number) => [number, [number]])))
     await subject.control("PUT", "", { type: "worker", pattern: subject.pattern, lease_ttl_ms: LONG_LEASE_MS })

@@ -83,5 +83,9 @@ export function toBase64(bytes: Uint8Array): string {
 
 export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
   const standard = text.replaceAll("-", "+").replaceAll("_", "/")
-  return Uint8Array.from(atob(standard), (character) => character.charCodeAt(0))
+  const characters = atob(standard)
+  // `Uint8Array.from` with a function takes 25 times as long.
+  const bytes = new Uint8Array(characters.length)
+  for (let index = 0; index < bytes.length; index++) bytes[index] = characters.charCodeAt(index)
+  return bytes
 }

@@ -86,7 +86,7 @@ class Turn:
             result = self._call(step)
             if result is not None and inspect.isawaitable(result):
                 return self._complete_after(step, result)
-            self._complete(step)
+            self._complete(step, result)
         return None
 
     async def _run_async_steps(self) -> None:
@@ -129,11 +129,14 @@ class Turn:
         return step.callback.function(*step.arguments, delivery)
 
     async def _complete_after(self, step: Step, result: object) -> None:
-        if inspect.isawaitable(result):
-            await result
-        self._complete(step)
+        # A handler may return a coroutine that it has forgotten to await.
+        while result is not None and inspect.isawaitable(result):
+            result = await result
+        self._complete(step, result)
 
-    def _complete(self, step: Step) -> None:
+    def _complete(self, step: Step, result: object = None) -> None:
+        if result is not None and (inspect.isgenerator(result) or inspect.isasyncgen(result)):
+            raise TypeError("a handler cannot be a generator, as its body would never run")
         report = self._lease.report
         report["offset"] = step.offset
         if step.kind == "closed" or step.kind == "deleted":

@@ -53,6 +53,8 @@ class Worker:
         self._was_stopped = False
         # The streams that are not yet handled and reported.
         self._tasks: set[asyncio.Task[None]] = set()
+        # The latest of them for each path.
+        self._latest: dict[str, tuple[Lease, asyncio.Task[None]]] = {}
         # How many of them are not yet handled.
         self._unfinished = 0
         self._may_have_room = asyncio.Event()
@@ -143,16 +145,28 @@ class Worker:
         reads = [None] * len(streams) if self.is_stopping else self._reads.start(streams)
         for stream, read in zip(streams, reads, strict=True):
             self._unfinished += 1
-            task = asyncio.create_task(self._process(self.leases.add(stream, sent_at), read, taken["fence"]))
+            lease = self.leases.add(stream, sent_at)
+            # After an outage, or a delete of the subscription, a stream can come back while its handler still runs here.
+            earlier_lease, earlier = self._latest.get(stream["path"], (None, None))
+            if earlier_lease:
+                earlier_lease.lose()
+            task = asyncio.create_task(self._process(lease, read, taken["fence"], earlier))
+            self._latest[stream["path"]] = (lease, task)
             self._tasks.add(task)
-            task.add_done_callback(self._forget)
+            task.add_done_callback(partial(self._forget, stream["path"]))
         return taken
 
-    def _forget(self, task: asyncio.Task[None]) -> None:
+    def _forget(self, path: str, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
+        if path in self._latest and self._latest[path][1] is task:
+            del self._latest[path]
         self._may_have_room.set()
 
-    async def _process(self, lease: Lease, read: asyncio.Future[Messages] | None, fence: str) -> None:
+    async def _process(
+        self, lease: Lease, read: asyncio.Future[Messages] | None, fence: str, earlier: asyncio.Task[None] | None
+    ) -> None:
+        if earlier:
+            await asyncio.wait([earlier])
         stream = self._subscription.name_of(lease.taken)
         try:
             messages = await self._messages(read, stream) if read else None

@@ -62,7 +62,8 @@ export class Turn {
     if (this.#isOver() || !lease.holds) return false
     const attempt = this.#steps === 0 ? lease.taken.attempt : 1
     const key = `${name}/${this.#stream}@${offset}${keySuffix}`
-    if (call) await call(new LeasedDelivery(lease, { stream: this.#stream, offset, attempt, key, fence: this.#fence }))
+    const result = await call?.(new LeasedDelivery(lease, { stream: this.#stream, offset, attempt, key, fence: this.#fence }))
+    if (result && isGenerator(result)) throw new TypeError("a handler cannot be a generator, as its body would never run")
     this.#steps++
     lease.report.offset = offset
     return true
@@ -98,6 +99,10 @@ class LeasedDelivery implements Delivery {
   get signal(): AbortSignal {
     return this.#lease.signal
   }
+}
+
+function isGenerator(value: unknown): boolean {
+  return Object.prototype.toString.call(value).endsWith("Generator]")
 }
 
 function logMissed({ stream, offset }: Delivery): void {

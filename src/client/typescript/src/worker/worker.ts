@@ -38,6 +38,8 @@ export class Worker implements Crew {
   readonly #requests = new AbortController()
   /** The streams that are not yet handled and reported. */
   readonly #tasks = new Set<Promise<void>>()
+  /** The latest of them for each path. */
+  readonly #latest = new Map<string, { lease: Lease; task: Promise<void> }>()
   /** How many of them are not yet handled. */
   #unfinished = 0
   #wake = () => {}
@@ -118,20 +120,27 @@ export class Worker implements Crew {
     const reads = this.isStopping ? [] : readAll(this.#subscription, streams, signal)
     for (const [index, taken] of streams.entries()) {
       this.#unfinished++
-      const task = this.#process(this.leases.add(taken, sentAt), reads[index], fence).then(() => {
+      const lease = this.leases.add(taken, sentAt)
+      // After an outage, or a delete of the subscription, a stream can come back while its handler still runs here.
+      const earlier = this.#latest.get(taken.path)
+      earlier?.lease.lose()
+      const task = this.#process(lease, reads[index], fence, earlier?.task).then(() => {
         this.#tasks.delete(task)
+        if (this.#latest.get(taken.path)?.task === task) this.#latest.delete(taken.path)
         this.#wake()
       })
+      this.#latest.set(taken.path, { lease, task })
       this.#tasks.add(task)
     }
     return { count: streams.length, idle }
   }
 
   /** Never rejects. */
-  async #process(lease: Lease, read: Promise<Messages> | undefined, fence: string): Promise<void> {
+  async #process(lease: Lease, read: Promise<Messages> | undefined, fence: string, earlier?: Promise<void>): Promise<void> {
     const stream = this.#subscription.nameOf(lease.taken)
     try {
       const messages = await read?.catch((error) => this.#afterFailedRead(error, stream))
+      await earlier
       if (messages && !this.isStopping) await this.places.occupy(() => new Turn(this, lease, stream, fence).run(messages))
     } catch (error) {
       if (!lease.isLost) {
@@ -139,6 +148,7 @@ export class Worker implements Crew {
         this.#logError(error, stream)
       }
     }
+    await earlier
     this.#unfinished--
     this.#wake()
     await this.leases.end(lease, this.#unfinished >= this.places.count && !this.isStopping)
