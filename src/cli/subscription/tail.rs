@@ -27,7 +27,7 @@ const RENEWALS_PER_LEASE: u64 = 4;
 pub(super) struct TailArgs {
     /// The subscription
     pub(super) id: String,
-    /// Create a worker subscription for the streams that match, unless it exists
+    /// Be a worker for the streams that match. The subscription is created unless it exists
     #[arg(long, value_name = "GLOB")]
     pattern: Option<String>,
     /// End once all messages of a worker subscription are handled
@@ -51,6 +51,11 @@ pub(super) async fn run(client: &ApiClient, args: &TailArgs) -> Result<(), Clien
         return refuse("exists with another pattern");
     }
     match (subscription.kind.as_str(), &subscription.wake_stream) {
+        // Whoever only wants to look would take the messages of a program's workers for good.
+        ("worker", _) if pattern.is_none() => refuse(
+            "belongs to workers, which never get what this command prints; to become one of them, pass its --pattern, or else \
+             use a new name",
+        ),
         ("worker", _) => tail_queue::run(client, args).await,
         ("pull-wake", Some(_)) if args.until_idle => refuse("is no worker subscription, which --until-idle needs"),
         ("pull-wake", Some(wake_stream)) => {

@@ -150,7 +150,15 @@ fn worker_outlasts_a_node_that_freezes() {
         server.send("PUT", "__ds/subscriptions/printer", &[], config).status(),
         201
     );
-    let tail = Running::start(weir(&["subscription", "tail", "printer", "--url", &urls]));
+    let tail = Running::start(weir(&[
+        "subscription",
+        "tail",
+        "printer",
+        "--pattern",
+        "log",
+        "--url",
+        &urls,
+    ]));
     assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "one");
     is_frozen.store(true, Ordering::SeqCst);
     // The second line needs a request that is sent after the freeze. Lines may be repeated.

@@ -99,7 +99,7 @@ fn subscription_counts_streams_that_are_gone_unacknowledged() {
     assert_eq!(get_json(&url, &[])["missed_streams"], 1);
     let shown = run(&["subscription", "--url", &server.url, "show", "s"]).ok();
     assert!(
-        shown.contains("1 stream expired or deleted with unacknowledged"),
+        shown.contains("1 stream lost messages before they were acknowledged"),
         "{shown}"
     );
 }

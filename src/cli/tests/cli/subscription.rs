@@ -354,7 +354,7 @@ fn errors_have_messages_and_exit_codes() {
         (&["claim", "nothing"], 4, "error: there is no subscription 'nothing'\n"),
         (&["tail", "nothing"], 4, "error: there is no subscription 'nothing'\n"),
         (&["create", "s", "--wake-stream", "wakes"], 2, "error: "),
-        (&["create", "s", "--pattern", "*"], 2, "error: "),
+        (&["create", "s"], 2, "error: "),
         (&["rotate-key"], 2, "error: this command also needs the admin port"),
         (
             &[
@@ -400,7 +400,8 @@ fn tail_of_a_worker_subscription_begins_at_the_beginning_and_says_how_streams_en
     write(&server, "in/2", "missed\n");
     server.stream(&["delete", "in/2"]).ok();
     write(&server, "in/3", "later\n");
-    let done = run(&server, &["tail", "s", "--until-idle"]);
+    assert!(run(&server, &["tail", "s"]).refused(1).contains("belongs to workers"));
+    let done = run(&server, &["tail", "s", "--pattern", "in/*", "--until-idle"]);
     assert!(
         done.err.contains("messages of in/2 were trimmed or deleted"),
         "{}",
@@ -439,7 +440,10 @@ fn failing_stream_is_shown_and_its_message_can_be_skipped() {
     );
     run(&server, &["retry", "s"]).ok();
     run(&server, &["skip", "s", "in/1", "--offset", "-1"]).ok();
-    assert_eq!(run(&server, &["tail", "s", "--until-idle"]).ok(), "good\n");
+    assert_eq!(
+        run(&server, &["tail", "s", "--pattern", "in/*", "--until-idle"]).ok(),
+        "good\n"
+    );
 }
 
 #[test]
