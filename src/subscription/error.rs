@@ -147,9 +147,6 @@ impl Refusal {
     }
 }
 
-/// Why a worker subscription is refused before the cluster's switch to version 11.
-pub const NEEDS_UPGRADE: &str = "worker subscriptions and the field start need cluster version 11";
-
 /// Why a create is refused while its predecessor's links are being removed. Replicas store this text.
 pub const STILL_DELETING: &str = "an earlier subscription with this id is still being deleted";
 

@@ -68,7 +68,7 @@ pub use command::{
 pub use config::{Config, Reach};
 pub use duty::{Due, Duties};
 pub use error::{Code, Refusal};
-pub use error::{NEEDS_UPGRADE, STILL_DELETING, SubscriptionFailure};
+pub use error::{STILL_DELETING, SubscriptionFailure};
 pub use glob::Glob;
 pub use headers::Headers;
 pub use limits::{

@@ -69,7 +69,11 @@ pub fn described(
             Some(json::Failure {
                 attempts: work.attempts,
                 error: work.error.clone()?,
-                next_attempt_at: time(work.ready_at.filter(|_| work.lease.is_none())),
+                next_attempt_at: if work.lease.is_some() {
+                    None
+                } else {
+                    time(work.ready_at)
+                },
             })
         }),
         holder: link

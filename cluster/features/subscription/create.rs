@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 use weir_budget::Held;
+use weir_protocol::Feature;
 use weir_storage::features::subscriptions::Selection;
 use weir_subscription::{
-    Action, Code, Command, Config, Create, Created, NEEDS_UPGRADE, Owner, Refusal, StreamPosition, StreamPositions,
-    Subscription, SubscriptionFailure,
+    Action, Code, Command, Config, Create, Created, Owner, Refusal, StreamPosition, StreamPositions, Subscription,
+    SubscriptionFailure,
 };
 
 use super::Service;
@@ -36,7 +37,7 @@ impl Service {
         let mut spellings = std::mem::take(&mut config.spellings);
         let lints = config.lints.take().unwrap_or_default();
         if (config.is_worker || config.from_start) && !self.has_workers() {
-            return Err(Refusal::new(Code::NotSupported, NEEDS_UPGRADE).into());
+            return Err(Refusal::new(Code::NotSupported, Feature::WorkerSubscriptions.refusal()).into());
         }
         // Any link may be the reason why it is suspended. But every worker repeats its create, and has no use for the links.
         let links = if config.is_worker {

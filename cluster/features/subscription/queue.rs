@@ -130,7 +130,9 @@ impl Service {
         let links = self.load_queue(id, selection).await?.links.into_iter();
         let streams = links.filter(|(_, link)| link.is_failing()).map(|(stream, _)| stream);
         let streams = Vec::from_iter(streams.take(MAX_WAKE_STREAMS));
-        if let Some(stream) = named.filter(|_| streams.is_empty()) {
+        if streams.is_empty()
+            && let Some(stream) = named
+        {
             return Err(Refusal::not_failing(&stream).into());
         }
         self.command(id, Action::Retry(Names { streams })).await.map(drop)

@@ -106,7 +106,7 @@ impl ApiClient {
     pub(crate) fn at(base: Url, trust: &TrustArgs, token: Option<Secret<String>>) -> Result<Self, ClientError> {
         let is_empty = token.as_ref().is_some_and(|token| token.expose().is_empty());
         let credentials = Credentials {
-            token: token.filter(|_| !is_empty),
+            token: if is_empty { None } else { token },
             unreadable: is_empty.then(|| "the token file is empty".to_owned()),
         };
         Self::with_credentials(vec![base], trust, credentials)

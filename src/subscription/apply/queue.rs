@@ -57,7 +57,9 @@ impl Subscription {
                 has_missed,
             });
             // One silent worker is no fault of the stream, but a message may be what ends each of them.
-            if let Some(expired) = expired.filter(|_| work.attempts > 1) {
+            if work.attempts > 1
+                && let Some(expired) = expired
+            {
                 work.error = Some(format!("the worker '{}' stopped responding", expired.holder));
             }
             work.attempts = work.attempts.saturating_add(1);
@@ -109,7 +111,7 @@ impl Subscription {
         let was_told = work.lease.as_ref().is_some_and(|lease| lease.has_missed);
         let ends_stream = progress.deleted && link.seen.gone && (was_told || !work.has_missed_stream);
         if has_moved || ends_stream {
-            if let Some(lease) = work.lease.as_mut().filter(|_| was_told) {
+            if was_told && let Some(lease) = &mut work.lease {
                 lease.has_missed = false;
                 work.has_missed_stream = false;
                 self.missed_streams += 1;
@@ -257,7 +259,10 @@ impl Subscription {
 
     /// Records a linked stream's position. Positions may arrive in any order.
     fn follow(&mut self, stream: &str, seen: &StreamPosition, context: &Context) {
-        let Some(link) = self.links.get_mut(stream).filter(|_| seen.incarnation != 0) else {
+        if seen.incarnation == 0 {
+            return;
+        }
+        let Some(link) = self.links.get_mut(stream) else {
             return;
         };
         let was_gone = link.seen.gone;

@@ -80,7 +80,7 @@ impl Subscription {
         let has_news = self.wake.as_ref().is_some_and(|wake| wake.has_news);
         self.end_wake();
         self.wake(None, context);
-        if let Some(wake) = self.wake.as_mut().filter(|_| has_news) {
+        if has_news && let Some(wake) = &mut self.wake {
             wake.deliver_at = Some(context.now);
         }
     }
@@ -123,7 +123,10 @@ impl Subscription {
 
     /// Keeps new data from waiting for the delay that other data has caused. Attempts still stay a second apart.
     pub(super) fn hasten_wake(&mut self, context: &Context) {
-        let Some(wake) = self.wake.as_mut().filter(|_| context.rules.hastens_wakes()) else {
+        if !context.rules.hastens_wakes() {
+            return;
+        }
+        let Some(wake) = &mut self.wake else {
             return;
         };
         let Some(deliver_at) = wake.deliver_at.filter(|at| *at > context.now) else {

@@ -215,7 +215,7 @@ fn webhook_response_is_shown_and_counted() {
     let complaint = run(&server, &["tail", "hook"]).refused(1);
     assert_eq!(
         complaint,
-        "error: the wakes of 'hook' are posted to its webhook; this command needs a subscription with a wake stream\n"
+        "error: the subscription 'hook' has its wakes posted to its webhook; this command needs a worker or pull-wake subscription\n"
     );
 }
 

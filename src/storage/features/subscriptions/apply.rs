@@ -2,7 +2,7 @@
 
 use weir_protocol::Feature;
 use weir_subscription::{
-    Action, Change, Code, Command, MAX_SUBSCRIPTIONS, NEEDS_UPGRADE, Now, Refusal, Reply, Response, Rules, Subscription,
+    Action, Change, Code, Command, MAX_SUBSCRIPTIONS, Now, Refusal, Reply, Response, Rules, Subscription,
 };
 
 use super::excerpt::Excerpt;
@@ -24,7 +24,7 @@ pub(crate) fn apply(overlay: &mut Overlay<'_>, command: Command, at: Moment) -> 
         return Ok(Reply::default());
     };
     if action.needs_workers() && !rules.has_workers() {
-        let refusal = Refusal::new(Code::NotSupported, NEEDS_UPGRADE);
+        let refusal = Refusal::new(Code::NotSupported, Feature::WorkerSubscriptions.refusal());
         return Ok(refusal.into());
     }
     Ok(match action {

@@ -22,7 +22,9 @@ pub fn signal_of(subscription: &Subscription) -> Option<StreamName> {
 
 /// Wakes the waiting takes.
 pub(super) fn signal(overlay: &mut Overlay<'_>, subscription: &Subscription) {
-    if let Some(name) = signal_of(subscription).filter(|_| subscription.config.is_worker) {
+    if subscription.config.is_worker
+        && let Some(name) = signal_of(subscription)
+    {
         overlay.notify(&name, TailEvent::Gone);
     }
 }
@@ -65,7 +67,8 @@ fn reorder(overlay: &mut Overlay<'_>, before: &Subscription, after: &mut Subscri
         (total + count(after)).saturating_sub(count(before))
     };
     let id = &before.id;
-    let (old, new) = (times(before), times(after));
+    let old = times(before);
+    let new = times(after);
     for &(at, stream) in old.difference(&new) {
         overlay.put_entry(EntryKey::Ready { id, at, stream }.encode(), None);
     }

@@ -230,7 +230,8 @@ pub(crate) fn settle(overlay: &mut Overlay<'_>, notification: &Notification) -> 
 
 /// Removes a watch that was notified, or moves it on if its subscription keeps it.
 fn settle_watch(overlay: &mut Overlay<'_>, notification: &Notification, watcher: &Watcher) -> Result<(), StorageError> {
-    let (stream, id) = (&notification.stream, &watcher.id);
+    let stream = &notification.stream;
+    let id = &watcher.id;
     let is_kept = keeps_watches(overlay) && notification.kept.contains(&watcher.number);
     for number in [None, Some(watcher.number)] {
         let key = EntryKey::Watch { stream, id, number };
