@@ -426,7 +426,9 @@ def clients() -> Iterator[Case]:
         "held up": "weir_subscription_steps_failing",
     }.items():
         case = Case(f"subscriptions are {condition}").set(series, 1)
-        summary = f"subscriptions are {condition} (3): a handler fails, a wake is not delivered, or no worker takes the work"
+        summary = (
+            f"subscriptions are {condition} (3): a handler fails, a wake is not delivered, or no worker takes the work"
+        )
         yield case.fires("WeirSubscriptionsStuck", 25, summary, condition=condition)
 
     case = Case("workers never report").set("weir_subscription_leases_expired_total", counter(10), start=0)
