@@ -21,6 +21,7 @@ crate::suite! {
     trim_is_reported_unless_the_worker_has_passed_it,
     restore_fences_workers_and_ends_missing_streams,
     skip_leaves_the_stream_with_its_running_attempt,
+    stream_that_is_replaced_before_its_first_notification_is_reported,
     streams_of_silent_workers_are_taken_one_by_one,
     stream_between_two_others_of_its_name_is_reported_as_missed,
 }
@@ -328,4 +329,19 @@ fn stream_between_two_others_of_its_name_is_reported_as_missed(store: &mut Store
     let last = take_one(store);
     assert_eq!((last.deleted, last.missed), (false, false));
     assert_eq!(state(store).missed_streams, 1);
+}
+
+fn stream_that_is_replaced_before_its_first_notification_is_reported(store: &mut Store) {
+    begin(store, &[]);
+    store.created("a", text_stream());
+    store.append("a", text("one")).unwrap();
+    store.delete("a").unwrap();
+    store.created("a", text_stream());
+    store.append("a", text("new")).unwrap();
+    relay(store);
+    let ended = take_one(store);
+    assert_eq!((ended.deleted, ended.missed, position(&ended)), (true, true, 3));
+    report(store, &ended, 3, |progress| progress.deleted = true);
+    let next = take_one(store);
+    assert_eq!((next.deleted, next.missed, position(&next)), (false, false, 0));
 }

@@ -229,9 +229,13 @@ impl Subscription {
             let link = Linked {
                 // Otherwise the stream's group has rules by which no watch stays.
                 watched: seen.details.is_some(),
-                ..Linked::queued(seen.clone(), context)
+                // An earlier stream of this name may have come and gone before its notification was delivered.
+                ..Linked::queued(seen.replaced.as_deref().unwrap_or(seen).clone(), context)
             };
             self.links.insert(stream.clone(), link);
+        }
+        if let Some(replaced) = &seen.replaced {
+            self.follow(stream, replaced, context);
         }
         self.follow(stream, seen, context);
         // News does not wait for the delay after earlier webhooks.
