@@ -227,9 +227,12 @@ async fn leader_retries_webhooks_until_accepted() {
     let posts = receiver.0.lock().clone();
     let url = format!("{BASE_URL}/__ds/subscriptions/hook%20%C3%A9%2F1/callback");
     assert!(posts.iter().all(|post| post["callback_url"] == url), "{posts:?}");
-    assert!(posts.len() >= 2 && posts.len() % 2 == 0, "{posts:?}");
-    for pair in posts.chunks(2) {
-        assert_eq!(pair[0], pair[1], "an attempt differs from the one before");
+    // An append replaces a wake that waits for its retry, so only the last wake certainly has two attempts.
+    let wakes = Vec::from_iter(posts.chunk_by(|left, right| left["generation"] == right["generation"]));
+    assert_eq!(wakes.last().unwrap().len(), 2, "{posts:?}");
+    for attempts in wakes {
+        let is_same = attempts.iter().all(|attempt| *attempt == attempts[0]);
+        assert!(attempts.len() <= 2 && is_same, "{attempts:?}");
     }
 }
 
