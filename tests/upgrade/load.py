@@ -115,9 +115,10 @@ class Client:
 
 def _problem(answer: Answer) -> str:
     try:
-        return str(json.loads(answer.body)["type"]).rsplit(":", 1)[-1]
+        problem = json.loads(answer.body)
     except ValueError:
         return "without a problem"
+    return f"{problem['type'].rsplit(':', 1)[-1]} ({problem.get('detail')})"
 
 
 def messages(body: bytes) -> list[Message]:
