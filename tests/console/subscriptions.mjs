@@ -123,7 +123,7 @@ test("a worker's failing stream shows its error, and its message can be skipped"
   await link("billing").click()
   await shows(`bills/1 ${MARKUP} 1`, card("Failing streams"))
   await button("Retry now").click()
-  await shows("Delivery started")
+  await shows("Delivery started", page.locator("body"))
   await button("Skip").click()
   await confirm("Skip message")
   await shows("3 B in 1 stream")
