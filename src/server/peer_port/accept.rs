@@ -44,6 +44,7 @@ async fn admit(
     trust: watch::Receiver<Trust>,
     stream: TcpStream,
     refused: &LastRefusal,
+    log: impl Fn(&io::Error),
 ) -> io::Result<Box<dyn Connection>> {
     stream.set_nodelay(true)?;
     let is_local = is_local_connection(stream.peer_addr()?.ip(), stream.local_addr()?.ip());
@@ -53,6 +54,7 @@ async fn admit(
         if is_tls {
             // The response in plain text tells the caller that this node runs, and that only TLS is in the way.
             *refused.lock() = Some(Instant::now());
+            log(&io::Error::other("this node has neither"));
         }
         let ended = ended(trust, move |trust| trust.admits_unproven(is_local));
         return Ok(Trusted::boxed(stream, ended, None));
@@ -99,17 +101,16 @@ async fn accept(
         let refused = Arc::clone(&refused);
         tokio::spawn(async move {
             let _permit = permit;
-            let admitted = timeout(HANDSHAKE_TIMEOUT, admit(trust, stream, &refused)).await;
+            let what = "rejected a peer connection without a certificate of this cluster; all nodes need the same \
+                        auth_token_file, or certificates from the same CA";
+            let log = |error: &io::Error| refusals.record(what, &from.ip().to_string(), error);
+            let admitted = timeout(HANDSHAKE_TIMEOUT, admit(trust, stream, &refused, &log)).await;
             match admitted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(connection) => {
                     // This only fails while the node is closing.
                     let _ = accepted.send(connection).await;
                 }
-                Err(error) => {
-                    let what = "rejected a peer connection without a certificate of this cluster; all nodes need the \
-                                same auth_token_file, or certificates from the same CA";
-                    refusals.record(what, &from.ip().to_string(), &error);
-                }
+                Err(error) => log(&error),
             }
         });
     }
