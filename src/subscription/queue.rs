@@ -56,6 +56,13 @@ pub struct Work {
     pub has_missed_stream: bool,
 }
 
+impl Work {
+    /// Whether the step that the holder runs was skipped meanwhile, so that its error is not that of the next step.
+    pub(crate) fn runs_skipped_step(&self) -> bool {
+        self.lease.is_some() && self.attempts == 0
+    }
+}
+
 /// A worker's hold on a stream.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Lease {

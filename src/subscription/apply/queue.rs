@@ -122,8 +122,7 @@ impl Subscription {
         if ends_stream {
             return self.end_stream(&progress.stream, context);
         }
-        // Without an attempt, the error is that of a step which was skipped while it ran.
-        if progress.error.is_some() && work.attempts > 0 {
+        if progress.error.is_some() && !work.runs_skipped_step() {
             let delay = jittered(backoff_ms(work.attempts, LONGEST_RETRY_MS), context.random.1);
             work.lease = None;
             work.error = progress.error;
@@ -234,9 +233,6 @@ impl Subscription {
             };
             self.links.insert(stream.clone(), link);
         }
-        if let Some(replaced) = &seen.replaced {
-            self.follow(stream, replaced, context);
-        }
         self.follow(stream, seen, context);
         // News does not wait for the delay after earlier webhooks.
         let queue = self.queue_mut();
@@ -263,6 +259,9 @@ impl Subscription {
 
     /// Records a linked stream's position. Positions may arrive in any order.
     fn follow(&mut self, stream: &str, seen: &StreamPosition, context: &Context) {
+        if let Some(replaced) = &seen.replaced {
+            self.follow(stream, replaced, context);
+        }
         if seen.incarnation == 0 {
             return;
         }
@@ -270,9 +269,6 @@ impl Subscription {
             return;
         };
         let was_gone = link.seen.gone;
-        if let Some(replaced) = &seen.replaced {
-            link.seen.merge(replaced);
-        }
         link.seen.merge(seen);
         let work = link.work.get_or_insert_default();
         if seen.incarnation > link.seen.incarnation {
