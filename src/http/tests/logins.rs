@@ -75,7 +75,7 @@ fn routes() -> Vec<&'static str> {
         .0
         .lines();
     let variants = variants.filter(|line| line.ends_with(',') && !line.contains("///"));
-    assert_eq!(variants.count(), 16, "add the path of a new route here");
+    assert_eq!(variants.count(), 17, "add the path of a new route here");
     vec![
         "/v1/stream",
         "/v1/stream/",
