@@ -138,9 +138,10 @@ export class Worker implements Crew {
   /** Never rejects. */
   async #process(lease: Lease, read: Promise<Messages> | undefined, fence: string, earlier?: Promise<void>): Promise<void> {
     const stream = this.#subscription.nameOf(lease.taken)
+    // Both are awaited together, or a read that fails first would be an unhandled rejection.
+    await Promise.allSettled([read, earlier])
     try {
       const messages = await read?.catch((error) => this.#afterFailedRead(error, stream))
-      await earlier
       if (messages && !this.isStopping) await this.places.occupy(() => new Turn(this, lease, stream, fence).run(messages))
     } catch (error) {
       if (!lease.isLost) {
@@ -148,7 +149,6 @@ export class Worker implements Crew {
         this.#logError(error, stream)
       }
     }
-    await earlier
     this.#unfinished--
     this.#wake()
     await this.leases.end(lease, this.#unfinished >= this.places.count && !this.isStopping)
