@@ -84,7 +84,7 @@ def work(client=weir, **options):
             errors.append(error)
             stop.set()
 
-        weir.work(self.name, self.stream, handle, on_error=on_error, stop=stop)
+        weir.work(self.name, self.stream, handle, on_error=on_error, stop=stop, **LONG_LEASE)
         self.assertIsInstance(errors[0], TypeError)
         self.assertEqual(self.rest(), [(1, 2), (2, 1), (3, 1)])
 

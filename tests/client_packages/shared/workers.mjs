@@ -126,7 +126,9 @@ await describe("workers", () => {
     await untilSeen(worker, "a", [1])
     await subject.control("DELETE")
     await subject.send("PUT", "b", [3])
-    await until(async () => (await subject.control("GET")).json.linked_streams === 2, POLLING)
+    // Only the new subscription can have brought this stream.
+    await untilSeen(worker, "b", [3])
+    await until(async () => (await subject.link("a"))?.holder, POLLING)
     await subject.send("POST", "b", [4])
     await until(() => seen(worker, "b").includes(4))
     assert.deepEqual(seen(worker, "a"), [1])
