@@ -119,3 +119,9 @@ pub(super) async fn get_in_root(client: &ApiClient, id: &str) -> Result<Subscrip
     let request = client.subscription_in_root(Method::GET, id, None);
     Ok(request_json(client, request).await?.1)
 }
+
+/// Creates or confirms a subscription as a client of its root.
+pub(super) async fn put_in_root(client: &ApiClient, id: &str, settings: &Value) -> Result<Subscription, ClientError> {
+    let request = client.subscription_in_root(Method::PUT, id, None);
+    Ok(request_json(client, with_body(request, settings)).await?.1)
+}

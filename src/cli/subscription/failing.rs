@@ -58,7 +58,7 @@ pub(super) async fn skip(client: &ApiClient, args: &SkipArgs) -> Result<(), Clie
     report(
         args.json,
         &value,
-        &format!("{}: skipped one message of {stream}", args.id),
+        &format!("{}: skipped what {stream} has failed at", args.id),
     )
 }
 

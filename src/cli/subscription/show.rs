@@ -82,9 +82,11 @@ fn describe(subscription: &Subscription) -> String {
         .filter_map(|(name, value)| Some(format!("{name:<13} {}", value.as_ref()?)));
     let mut text = lines.collect::<Vec<_>>().join("\n");
     if !subscription.streams.is_empty() {
-        let rows: Vec<_> = subscription.streams.iter().map(row).collect();
+        let is_worker = subscription.kind == "worker";
+        let rows = Vec::from_iter(subscription.streams.iter().map(|link| row(link, is_worker)));
         text += "\n\n";
-        text += &table(["STREAM", "LINK", "ACKNOWLEDGED", "TAIL", "BEHIND"], &rows);
+        let second = if is_worker { "WORKER" } else { "LINK" };
+        text += &table(["STREAM", second, "ACKNOWLEDGED", "TAIL", "BEHIND"], &rows);
     }
     // They come last, so that they stay in view after a long list.
     let failing = Vec::from_iter(subscription.streams.iter().filter_map(failure_row));
@@ -109,10 +111,11 @@ fn failure_row(link: &Link) -> Option<[String; 5]> {
     ])
 }
 
-fn row(link: &Link) -> [String; 5] {
+fn row(link: &Link, is_worker: bool) -> [String; 5] {
+    let holder = text::shown(link.holder.as_deref().unwrap_or("-")).into_owned();
     [
         shown(&link.path),
-        link.link_type.clone(),
+        if is_worker { holder } else { link.link_type.clone() },
         link.acked_offset.clone(),
         link.tail_offset.clone().unwrap_or_default(),
         size(link.pending_bytes.unwrap_or(0)),

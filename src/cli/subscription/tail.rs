@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use backon::ExponentialBackoff;
 use clap::Args;
-use reqwest::Method;
+use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use weir_protocol::StreamName;
-use weir_subscription::json::Subscription;
 
 use super::claim::WorkerArgs;
 use super::{api, tail_queue, tail_wakes};
@@ -41,7 +40,7 @@ pub(super) async fn run(client: &ApiClient, args: &TailArgs) -> Result<(), Clien
     let id = &args.id;
     let subscription = match (api::get_in_root(client, id).await, &args.pattern) {
         (Err(error), Some(pattern)) if error.code() == Some("SUBSCRIPTION_NOT_FOUND") => {
-            create(client, id, pattern).await?
+            api::put_in_root(client, id, &json!({"type": "worker", "pattern": pattern})).await?
         }
         (found, _) => found?,
     };
@@ -56,7 +55,7 @@ pub(super) async fn run(client: &ApiClient, args: &TailArgs) -> Result<(), Clien
             "belongs to workers, which never get what this command prints; to become one of them, pass its --pattern, or else \
              use a new name",
         ),
-        ("worker", _) => tail_queue::run(client, args).await,
+        ("worker", _) => tail_queue::run(client, args, &subscription).await,
         ("pull-wake", Some(_)) if args.until_idle => refuse("is no worker subscription, which --until-idle needs"),
         ("pull-wake", Some(wake_stream)) => {
             let wake_stream = api::full_name(id, wake_stream)?.to_url_path();
@@ -64,12 +63,6 @@ pub(super) async fn run(client: &ApiClient, args: &TailArgs) -> Result<(), Clien
         }
         _ => refuse("has its wakes posted to its webhook; this command needs a worker or pull-wake subscription"),
     }
-}
-
-async fn create(client: &ApiClient, id: &str, pattern: &str) -> Result<Subscription, ClientError> {
-    let body = serde_json::json!({"type": "worker", "pattern": pattern});
-    let request = api::with_body(client.subscription_in_root(Method::PUT, id, None), &body);
-    Ok(api::request_json(client, request).await?.1)
 }
 
 /// Completes at Ctrl-C or SIGTERM.

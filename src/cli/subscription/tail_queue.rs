@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 use weir_protocol::{StreamName, headers};
-use weir_subscription::json::{Progress, ReportRequest, Reported, TakeRequest, Taken, TakenStream};
+use weir_subscription::json::{Progress, ReportRequest, Reported, Subscription, TakeRequest, Taken, TakenStream};
 
 use super::api;
 use super::tail::{Outage, Printer, TailArgs, interrupted};
@@ -29,10 +29,17 @@ const SHORT_WAIT_MS: u64 = 250;
 /// How long the last report may take.
 const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(client: &ApiClient, args: &TailArgs) -> Result<(), ClientError> {
+pub(super) async fn run(client: &ApiClient, args: &TailArgs, subscription: &Subscription) -> Result<(), ClientError> {
     let mut worker = Worker {
         client,
         args,
+        settings: json!({
+            "type": "worker",
+            "pattern": subscription.pattern,
+            "start": subscription.start.as_deref().unwrap_or("now"),
+            "lease_ttl_ms": subscription.lease_ttl_ms,
+            "description": subscription.description,
+        }),
         held: Vec::new(),
         max_streams: 1,
         printer: Printer::default(),
@@ -74,6 +81,8 @@ impl Read {
 struct Worker<'a> {
     client: &'a ApiClient,
     args: &'a TailArgs,
+    /// The body that creates the subscription.
+    settings: Value,
     /// The streams that are leased, with what is printed of them.
     held: Vec<Progress>,
     /// Follows what the reader of the output can take in a turn.
@@ -86,7 +95,7 @@ impl Worker<'_> {
         let mut outage = Outage::default();
         let mut wait_ms = 0;
         loop {
-            let taken = match self.take(wait_ms).await {
+            let taken = match self.take_or_resume(wait_ms).await {
                 Ok(taken) => taken,
                 Err(error) => {
                     outage.wait_after(Err(error)).await?;
@@ -103,6 +112,17 @@ impl Worker<'_> {
                 false => WAIT_MS,
             };
             outage.wait_after(self.work(&taken).await).await?;
+        }
+    }
+
+    /// As the packages' workers do, creates a deleted subscription again, and takes over one that is suspended.
+    async fn take_or_resume(&mut self, wait_ms: u64) -> Result<Taken, ClientError> {
+        match self.take(wait_ms).await {
+            Err(error) if matches!(error.code(), Some("SUBSCRIPTION_NOT_FOUND" | "FORBIDDEN")) => {
+                api::put_in_root(self.client, &self.args.id, &self.settings).await?;
+                self.take(wait_ms).await
+            }
+            taken => taken,
         }
     }
 

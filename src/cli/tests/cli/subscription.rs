@@ -390,6 +390,8 @@ fn tail_of_a_worker_subscription_begins_at_the_beginning_and_says_how_streams_en
     write(&server, "in/1", "before\n");
     let mut tail = Running::start(command(&server, &["tail", "s", "--pattern", "in/*"]));
     assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "before");
+    run(&server, &["delete", "s"]).ok();
+    assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "before");
     server.stream(&["close", "in/1"]).ok();
     tail.until_it_says("in/1 is closed");
     server.stream(&["delete", "in/1"]).ok();
@@ -427,7 +429,8 @@ fn failing_stream_is_shown_and_its_message_can_be_skipped() {
         let path = format!("__ds/subscriptions/s/{operation}");
         serde_json::from_reader(server.send("POST", &path, &[], &body.to_string())).unwrap()
     };
-    let epoch = &post("take", serde_json::json!({"worker": "w"}))["streams"][0]["epoch"];
+    let epoch = &post("take", serde_json::json!({"worker": "holder-1"}))["streams"][0]["epoch"];
+    assert!(run(&server, &["show", "s"]).ok().contains("in/1    holder-1"));
     let report = |offset: &str| serde_json::json!({"streams": [{"path": "in/1", "epoch": epoch, "offset": offset, "error": "no amount"}]});
     let beyond_tail = post("report", report("0000000000000000_0000000000000999"));
     assert_eq!(beyond_tail["error"]["code"], "INVALID_OFFSET");
