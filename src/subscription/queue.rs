@@ -51,9 +51,10 @@ pub struct Work {
     /// A later stream of the same name. The link stays with the deleted one until a worker has handled the delete.
     #[prost(message, optional, tag = "6")]
     pub next: Option<StreamPosition>,
-    /// Whether a stream with messages came and went between the deleted one and the next, and no worker has handled that.
+    /// Whether messages may be lost that the link does not show: the stream was deleted before it had a watch, or another came and
+    /// went between it and the next. It lasts until a worker has handled that.
     #[prost(bool, tag = "7")]
-    pub has_missed_stream: bool,
+    pub has_unseen_loss: bool,
 }
 
 impl Work {

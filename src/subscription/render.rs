@@ -261,7 +261,7 @@ pub fn taken(subscription: &Subscription) -> json::Taken {
         })
     };
     json::Taken {
-        fence: format!("worker-{:016x}", subscription.number),
+        fence: format!("worker/{}", path(&subscription.id)),
         idle: subscription.watches_all() && subscription.queue.is_some_and(|queue| queue.ready_at.is_none()),
         lease_ttl_ms: subscription.config.lease_ttl_ms,
         streams: subscription.links.iter().filter_map(stream).collect(),

@@ -5,7 +5,7 @@ use weir_storage::features::subscriptions::{Selection, load, notes, watches};
 use weir_subscription::json::TakenStream;
 use weir_subscription::{
     Action, Code, Condition, Config, Create, Match, Names, Notification, Notify, Pattern, Progress, Report, Response,
-    Skip, StreamPositions, Subscription, Take, taken,
+    Skip, StreamPosition, StreamPositions, Subscription, Take, Watching, taken,
 };
 
 use crate::commands;
@@ -22,15 +22,16 @@ crate::suite! {
     restore_fences_workers_and_ends_missing_streams,
     skip_leaves_the_stream_with_its_running_attempt,
     stream_that_is_replaced_before_its_first_notification_is_reported,
-    streams_of_silent_workers_are_taken_one_by_one,
+    streams_of_silent_workers_come_back_at_different_times,
     stream_between_two_others_of_its_name_is_reported_as_missed,
+    stream_that_is_deleted_before_its_watch_is_reported_as_missed,
 }
 
 const ID: &str = "s";
 const NUMBER: u64 = 7;
 
-/// Subscribes to all streams, and creates these with the message "one".
-fn begin(store: &Store, streams: &[&str]) {
+/// Subscribes to all streams. The scan for existing ones finds these.
+fn subscribe(store: &Store, found: StreamPositions) {
     store.apply(vec![commands::upgrade(RulesVersion::new(11).unwrap())]);
     let config = Config::parse(br#"{"type": "worker", "pattern": "*", "lease_ttl_ms": 10000}"#).unwrap();
     let create = Create {
@@ -45,12 +46,17 @@ fn begin(store: &Store, streams: &[&str]) {
     };
     let scan = Match {
         number: NUMBER,
+        found,
         is_last: true,
-        ..Match::default()
     };
     for action in [Action::Create(create), Action::SetPattern(pattern), Action::Match(scan)] {
         run(store, ID, action).unwrap();
     }
+}
+
+/// Subscribes, and creates these streams with the message "one".
+fn begin(store: &Store, streams: &[&str]) {
+    subscribe(store, StreamPositions::default());
     for stream in streams {
         store.created(stream, text_stream());
         store.append(stream, text("one")).unwrap();
@@ -291,21 +297,34 @@ fn skip_leaves_the_stream_with_its_running_attempt(store: &mut Store) {
     );
 }
 
-fn streams_of_silent_workers_are_taken_one_by_one(store: &mut Store) {
-    begin(store, &["a", "b", "c"]);
-    for _ in 0..2 {
-        assert_eq!(take(store, 5).len(), 3);
-        store.pass_seconds(10);
-    }
-    for path in ["a", "b", "c"] {
-        let [alone] = &take(store, 5)[..] else {
-            panic!("{path} is not taken alone")
-        };
-        assert_eq!(alone.path, path);
-        assert!(take(store, 5).is_empty());
-        assert!(path == "a" || report(store, alone, 3, |_| {}));
+fn streams_of_silent_workers_come_back_at_different_times(store: &mut Store) {
+    begin(store, &["a", "b", "c", "d", "e", "f", "g", "h"]);
+    assert_eq!(take(store, 9).len(), 8);
+    store.pass_seconds(10);
+    assert_eq!(take(store, 9).len(), 8);
+    store.pass_seconds(9);
+    assert!(take(store, 9).is_empty());
+    let mut counts = Vec::new();
+    for _ in 0..11 {
         store.pass_seconds(1);
+        let taken = take(store, 9);
+        assert!(
+            state(store)
+                .links
+                .iter()
+                .all(|(path, link)| path == "a" || !link.is_failing())
+        );
+        for stream in taken.iter().filter(|stream| stream.path != "a") {
+            assert!(report(store, stream, 3, |_| {}));
+        }
+        counts.push(taken.len());
     }
+    assert!(
+        counts.iter().sum::<usize>() >= 8 && counts.iter().all(|count| *count < 6),
+        "{counts:?}"
+    );
+    store.pass_seconds(20);
+    assert_eq!(take_one(store).path, "a");
     assert_eq!(state(store).queue.unwrap().failing_streams, 1);
 }
 
@@ -344,4 +363,24 @@ fn stream_that_is_replaced_before_its_first_notification_is_reported(store: &mut
     report(store, &ended, 3, |progress| progress.deleted = true);
     let next = take_one(store);
     assert_eq!((next.deleted, next.missed, position(&next)), (false, false, 0));
+}
+
+fn stream_that_is_deleted_before_its_watch_is_reported_as_missed(store: &mut Store) {
+    let empty = |gone| {
+        let seen = StreamPosition {
+            incarnation: 1,
+            gone,
+            ..StreamPosition::default()
+        };
+        StreamPositions::from_iter([("a".to_owned(), seen)])
+    };
+    subscribe(store, empty(false));
+    let watching = Watching {
+        number: NUMBER,
+        set: StreamPositions::default(),
+        moved: empty(true),
+    };
+    run(store, ID, Action::Watching(watching)).unwrap();
+    let ended = take_one(store);
+    assert_eq!((ended.deleted, ended.missed), (true, true));
 }

@@ -167,7 +167,7 @@ impl Subscription {
             // 0 is reserved for "no subscription".
             number: context.random.0.max(1),
             match_at: create.config.pattern.as_ref().map(|_| context.now + MATCH_GRACE_MS),
-            // So the leases of an earlier subscription with this id have other epochs. They stay exact in JavaScript's numbers.
+            // So its leases fence those of an earlier subscription with this id. The epochs stay exact in JavaScript's numbers.
             generation: if create.config.is_worker {
                 context.now * EPOCHS_PER_LEASE
             } else {

@@ -1,5 +1,7 @@
 //! The rules of a worker subscription: see [`crate::Queue`].
 
+use weir_protocol::slot;
+
 use super::delivery::jittered;
 use super::wake::backoff_ms;
 use super::{Context, done};
@@ -43,27 +45,26 @@ impl Subscription {
         let mut ready = Vec::from_iter(self.links.iter_mut().filter(is_ready));
         ready.sort_by_key(|(_, link)| link.ready_at());
         ready.truncate(take.max_streams as usize);
-        let ready = separate_suspects(ready, self.config.lease_ttl_ms, context);
         let epoch = self.generation + EPOCHS_PER_LEASE;
         let mut taken = std::collections::BTreeMap::new();
         for (stream, link) in ready {
             let has_gap = link.resumes_at() > link.position();
             let holder = take.worker.clone();
             let work = link.work.get_or_insert_default();
-            let has_missed = has_gap || work.has_missed_stream;
+            let has_missed = has_gap || work.has_unseen_loss;
             let expired = work.lease.replace(Lease {
                 epoch,
                 holder,
                 has_missed,
             });
-            // One silent worker is no fault of the stream, but a message may be what ends each of them.
-            if work.attempts > 1
+            // A message may be what ends each worker. The first two attempts share their fate with the worker's other streams.
+            if work.attempts > 2
                 && let Some(expired) = expired
             {
                 work.error = Some(format!("the worker '{}' stopped responding", expired.holder));
             }
             work.attempts = work.attempts.saturating_add(1);
-            work.ready_at = Some(context.now + self.config.lease_ttl_ms);
+            work.renew(stream, self.config.lease_ttl_ms, context);
             taken.insert(stream.clone(), link.clone());
         }
         if !taken.is_empty() {
@@ -109,11 +110,11 @@ impl Subscription {
         let has_moved = link.advance_to(&progress);
         let work = link.work.get_or_insert_default();
         let was_told = work.lease.as_ref().is_some_and(|lease| lease.has_missed);
-        let ends_stream = progress.deleted && link.seen.gone && (was_told || !work.has_missed_stream);
+        let ends_stream = progress.deleted && link.seen.gone && (was_told || !work.has_unseen_loss);
         if has_moved || ends_stream {
             if was_told && let Some(lease) = &mut work.lease {
                 lease.has_missed = false;
-                work.has_missed_stream = false;
+                work.has_unseen_loss = false;
                 self.missed_streams += 1;
             }
             work.attempts = 1;
@@ -134,7 +135,7 @@ impl Subscription {
             work.ready_at = None;
             link.schedule(context);
         } else {
-            work.ready_at = Some(context.now + self.config.lease_ttl_ms);
+            work.renew(&progress.stream, self.config.lease_ttl_ms, context);
         }
     }
 
@@ -184,7 +185,7 @@ impl Subscription {
         } else if link.has_unhandled_close() {
             work.has_handled_close = true;
         } else if link.seen.gone {
-            self.missed_streams += u64::from(work.has_missed_stream);
+            self.missed_streams += u64::from(work.has_unseen_loss);
             self.end_stream(&skip.stream, context);
             return Ok(());
         }
@@ -251,8 +252,16 @@ impl Subscription {
         Ok(())
     }
 
+    /// Records positions that were looked up. Unlike a notification, they do not say how far a deleted stream had grown.
     fn follow_all(&mut self, positions: &StreamPositions, context: &Context) {
         for (stream, seen) in positions.pairs() {
+            if let Some(link) = self.links.get_mut(stream)
+                && link.lacks_watch()
+                && !link.seen.is_closed()
+                && (seen.gone || seen.incarnation > link.seen.incarnation)
+            {
+                link.work.get_or_insert_default().has_unseen_loss = true;
+            }
             self.follow(stream, seen, context);
         }
     }
@@ -275,7 +284,7 @@ impl Subscription {
             link.seen.gone = true;
             let next = work.next.get_or_insert_with(|| seen.alone());
             if next.incarnation < seen.incarnation {
-                work.has_missed_stream |= next.tail > next.base;
+                work.has_unseen_loss |= next.tail > next.base;
                 *next = seen.alone();
             }
             next.merge(seen);
@@ -341,25 +350,18 @@ impl Subscription {
     }
 }
 
-/// Keeps one of the streams whose workers have gone silent twice, and puts the others off by a different time each.
-///
-/// If one of them has a message that ends the process, the others would otherwise be taken with it, and share its blame, for ever.
-fn separate_suspects<'a>(
-    ready: Vec<(&'a String, &'a mut Linked)>,
-    lease_ms: u64,
-    context: &Context,
-) -> Vec<(&'a String, &'a mut Linked)> {
-    let is_suspect = |work: &Work| work.lease.is_some() && work.attempts > 1;
-    let (suspects, mut others): (Vec<_>, Vec<_>) = ready
-        .into_iter()
-        .partition(|(_, link)| link.work.as_ref().is_some_and(is_suspect));
-    let spacing = (lease_ms / suspects.len().max(1) as u64).clamp(1, FIRST_RETRY_MS);
-    let mut suspects = suspects.into_iter();
-    others.extend(suspects.next());
-    for (place, (_, link)) in (1..).zip(suspects) {
-        link.work.get_or_insert_default().ready_at = Some(context.now + place * spacing);
+impl Work {
+    /// Puts the stream off for a lease, and in a repeated attempt for a random part of another.
+    ///
+    /// If a message ends the process, the worker's other streams would otherwise be taken with it, and share its blame, for ever.
+    fn renew(&mut self, stream: &str, lease_ms: u64, context: &Context) {
+        let mut ready_at = context.now + lease_ms;
+        if self.attempts > 1 {
+            let part = slot::of_name(&format!("{stream} {}", context.random.1));
+            ready_at += lease_ms * u64::from(part) / u64::from(slot::SLOTS);
+        }
+        self.ready_at = Some(ready_at);
     }
-    others
 }
 
 impl Linked {

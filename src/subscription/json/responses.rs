@@ -173,7 +173,7 @@ pub struct Failure {
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(inline))]
 pub struct Taken {
-    /// Begins the `Producer-Id` of appends that an `epoch` fences. It differs for a subscription that is created again.
+    /// Begins the `Producer-Id` of appends that an `epoch` fences.
     pub fence: String,
     /// Nothing is left to do: no stream is ready, leased or waiting for another attempt.
     pub idle: bool,
