@@ -88,6 +88,14 @@ def work(client=weir, **options):
         self.assertIsInstance(errors[0], TypeError)
         self.assertEqual(self.rest(), [(1, 2), (2, 1), (3, 1)])
 
+    def test_stream_fails_right_before_a_message_that_cannot_be_parsed(self):
+        seen, stop = [], threading.Event()
+        # Python refuses to parse an integer of this length.
+        body = b"[%b,5]" % (b"4" * 5000)
+        weir.request("POST", f"/v1/stream/{self.stream}", headers={"content-type": "application/json"}, body=body)
+        weir.work(self.name, self.stream, lambda each, _: seen.append(each), on_error=lambda *_: stop.set(), stop=stop)
+        self.assertEqual(seen, [1, 2, 3])
+
     def test_sigterm_ends_the_program_after_the_running_handler(self):
         result = self.run_worker("interrupt = lambda: os.kill(os.getpid(), signal.SIGTERM)\nwork()\nprint('went on')")
         self.assertEqual((result.returncode, result.stderr), (0, ""))

@@ -23,8 +23,8 @@ function withFence({ fence, ...options }) {
 }
 
 function step(client, kind, message, delivery) {
-  const { stream, offset, attempt, key } = delivery
-  send({ client, step: steps.length, kind, message, stream, offset, attempt, key })
+  const { stream, incarnation, offset, attempt, key } = delivery
+  send({ client, step: steps.length, kind, message, stream, incarnation, offset, attempt, key })
   return new Promise((resolve, reject) => steps.push({ delivery, resolve, reject }))
 }
 

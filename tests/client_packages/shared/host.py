@@ -78,7 +78,7 @@ async def run(function, /, *arguments, **options):
 def callback(client, kind):
     def begin(*arguments):
         message, delivery = [None, *arguments][-2:]
-        fields = {name: getattr(delivery, name) for name in ["stream", "offset", "attempt", "key"]}
+        fields = {name: getattr(delivery, name) for name in ["stream", "incarnation", "offset", "attempt", "key"]}
         with lock:
             steps.append(SimpleNamespace(delivery=delivery, end=Future()))
             send(client=client, step=len(steps) - 1, kind=kind, message=message, **fields)

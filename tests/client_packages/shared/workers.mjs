@@ -208,6 +208,50 @@ await describe("workers", () => {
     assert.equal(new Set(worker.steps.map(({ key }) => key)).size, 5)
   })
 
+  test("two empty streams of one name end with different keys", async () => {
+    const subject = new Subject()
+    const worker = await subject.work()
+    for (const expected of [["close"], ["close", "delete", "close"]]) {
+      await subject.send("PUT", "a", undefined, { "stream-closed": "true" })
+      await untilSeen(worker, "a", expected)
+      await subject.send("DELETE", "a")
+    }
+    await untilSeen(worker, "a", ["close", "delete", "close", "delete"])
+    await stop(worker)
+    assert.equal(new Set(worker.steps.map(({ key }) => key)).size, 4)
+  })
+
+  test("a subscription that is created again fences the workers of the earlier one", async () => {
+    const subject = await subjectWith({ a: [1] })
+    const output = `tests/${randomUUID()}`
+    await request("PUT", output)
+    const thaw = withResolvers()
+    const stale = await subject.work(() => thaw.promise, { concurrency: 1 })
+    const { step } = await until(() => stale.steps[0])
+    await subject.control("DELETE")
+    const next = await subject.work(({ step }) => next.call("append", [output, ["new"]], { fence: { step } }), { untilIdle: true })
+    await next.ended
+    await assert.rejects(stale.call("append", [output, ["late"]], { fence: { step } }), { type: "producer-fenced" })
+    thaw.resolve()
+    await stop(stale)
+  })
+
+  test("a handler's writes do not reach a stream that has replaced its own", async () => {
+    const subject = await subjectWith({ a: [1] })
+    const thaw = withResolvers()
+    const worker = await subject.work(() => thaw.promise)
+    const { step, stream, key, incarnation } = await until(() => worker.steps[0])
+    await subject.send("DELETE", "a")
+    await subject.send("PUT", "a", [2])
+    const refusal = { type: "incarnation-mismatch" }
+    await assert.rejects(worker.call("append", [stream, ["late"]], { fence: { step } }), refusal)
+    await assert.rejects(worker.call("append", [stream, ["late"]], { key, incarnation }), refusal)
+    await assert.rejects(worker.write(stream, ["late"], { fence: { step } }), refusal)
+    thaw.resolve()
+    await stop(worker)
+    assert.deepEqual(await stored(stream), [2])
+  })
+
   test("messages that were trimmed or deleted are reported", async () => {
     const subject = await subjectWith({ trimmed: [1], deleted: [1], handled: [1], closed: [1] })
     await subject.drain()

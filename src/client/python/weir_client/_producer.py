@@ -43,10 +43,13 @@ class FenceOptions(TypedDict, total=False):
 
 @dataclass(frozen=True, slots=True)
 class LeasedFence:
-    """A fence whose epochs Weir has given to nobody else."""
+    """A fence whose epochs Weir has given to nobody else. It belongs to one incarnation of the leased stream."""
 
     name: str
     draw: Callable[[], int]
+    stream: str
+    # None if the stream is deleted.
+    incarnation: str | None
 
     def next_epoch(self) -> int:
         return self.draw()
@@ -76,6 +79,12 @@ class Identity:
                 httpx.Response(int(httpx.codes.FORBIDDEN), headers=headers),
                 is_outcome_unknown=has_body and headers.get("producer-seq") == "0",
             )
+
+
+def leased_incarnation(name: str, options: FenceOptions) -> str | None:
+    """Keeps a handler's write from reaching a stream that has replaced its own."""
+    fence = options.get("fence")
+    return fence.incarnation if isinstance(fence, LeasedFence) and fence.stream == name else None
 
 
 def identity_of(options: FenceOptions, key: str | None = None) -> Identity:

@@ -11,7 +11,7 @@ import httpx
 from ._connection import Call, Connection, Fields, checked
 from ._errors import MISSING, WeirError, as_restart, restart_error
 from ._messages import JSON_TYPE, body_of, decode, format_of
-from ._producer import FenceOptions, identity_of
+from ._producer import FenceOptions, identity_of, leased_incarnation
 
 # An offset that only this package knows. Unlike `-1`, it is refused once the stream has lost its beginning.
 BEGINNING = "beginning"
@@ -198,6 +198,8 @@ async def append(connection: Connection, name: str, messages: Sequence[object], 
         )
     body = body_of(format_of(options.get("content_type", JSON_TYPE)), messages)
     identity = identity_of(options, options.get("key"))
+    if incarnation := leased_incarnation(name, options):
+        options = {"incarnation": incarnation, **options}
     # A close can be repeated without a producer.
     response = await post(connection, name, body, options, identity.headers(0) if body or identity.is_fenced else {})
     identity.require_unused_epoch(name, bool(body), response.status_code, response.headers)

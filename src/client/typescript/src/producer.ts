@@ -20,15 +20,27 @@ export interface FenceOptions {
   epoch?: number
 }
 
-/** A fence whose epochs Weir has given to nobody else. */
+/** A fence whose epochs Weir has given to nobody else. It belongs to one incarnation of the leased stream. */
 export class LeasedFence implements Fence {
   readonly name: string
   readonly nextEpoch: () => number
+  readonly stream: string
+  /** Absent if the stream is deleted. */
+  readonly incarnation: string | undefined
 
-  constructor(name: string, nextEpoch: () => number) {
+  constructor(name: string, nextEpoch: () => number, stream: string, incarnation: string | undefined) {
     this.name = name
     this.nextEpoch = nextEpoch
+    this.stream = stream
+    this.incarnation = incarnation
   }
+}
+
+/** Keeps a handler's write from reaching a stream that has replaced its own. */
+export function boundToLease<Options extends FenceOptions & { incarnation?: string }>(name: string, options: Options): Options {
+  const { fence } = options
+  if (!(fence instanceof LeasedFence) || fence.stream !== name) return options
+  return { ...options, incarnation: options.incarnation ?? fence.incarnation }
 }
 
 export interface Producer {

@@ -3,7 +3,7 @@ import type { Calls, Connection } from "./connection.ts"
 import { hasType, isMissing, WeirError } from "./errors.ts"
 import { Encoder, formatOf, join, JSON_TYPE, type Encoded } from "./messages.ts"
 import { defined, streamPath, type Query } from "./names.ts"
-import { producerHeaders, producerOf, requireUnusedEpoch, type FenceOptions } from "./producer.ts"
+import { boundToLease, producerHeaders, producerOf, requireUnusedEpoch, type FenceOptions } from "./producer.ts"
 import { positionOf, requireHead } from "./read.ts"
 
 /** The `offset` is enough to continue a read. The `incarnation` keeps a write from reaching another stream of the same name. */
@@ -114,7 +114,7 @@ export async function append(
   const producer = await producerOf(options)
   // A close can be repeated without a producer.
   const needsProducer = body !== undefined || Boolean(options.fence)
-  const response = await post(connection, name, body, options, needsProducer ? producerHeaders(producer, 0) : {})
+  const response = await post(connection, name, body, boundToLease(name, options), needsProducer ? producerHeaders(producer, 0) : {})
   requireUnusedEpoch(producer, name, body !== undefined, response.status, response.headers)
   const tail = positionOf(response.headers)
   // After a repeated write, the tail may be further on. A next write that expected it would overlook the messages in between.

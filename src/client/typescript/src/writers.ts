@@ -5,7 +5,7 @@ import { closedError, hasType, isMissing } from "./errors.ts"
 import { formatOf, JSON_TYPE } from "./messages.ts"
 import { streamPath } from "./names.ts"
 import { Outbox, type Opening } from "./outbox.ts"
-import { producerOf } from "./producer.ts"
+import { boundToLease, producerOf } from "./producer.ts"
 import { infoOf, requireHead } from "./read.ts"
 import { Routes } from "./routes.ts"
 import { isolatesRequests } from "./runtime.ts"
@@ -33,7 +33,7 @@ export class Writers {
   async openOutbox(name: string, options: WriterOptions, intervalMs = this.#connection.sendIntervalMs): Promise<Outbox> {
     const caller = new Caller(this.#connection)
     const producer = await producerOf({ fence: options.fence, epoch: options.epoch })
-    const opening = await caller.examine(streamPath(name), () => openStream(caller, name, options))
+    const opening = await caller.examine(streamPath(name), () => openStream(caller, name, boundToLease(name, options)))
     this.#connection.hasOneIdentity &&= caller.mayShare
     const outbox = new Outbox(caller, this.#sender(caller, intervalMs), opening, producer, options, () => this.#forget(outbox))
     // Where requests are isolated, a writer ends with its request, and no other may touch it.

@@ -21,6 +21,8 @@ class Delivery:
     """Where a message, a close, a delete or a gap is."""
 
     stream: str
+    incarnation: str | None
+    """As the `incarnation` of a write, it keeps that from reaching a later stream of the same name. `fence` does so by itself."""
     offset: str
     """The offset after the message. Offsets of one stream sort as text, so store it to recognize a message that comes again."""
     attempt: int

@@ -6,7 +6,7 @@ import codecs
 import json
 import re
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import httpx
@@ -22,6 +22,8 @@ from .subscription import Subscription, TakenStream
 READ_BYTES = 8 << 20
 MIN_STREAM_BYTES = 8 << 10
 MAX_STREAM_BYTES = 1 << 20
+# A read with a message that cannot be parsed is repeated with this part of its size.
+NARROWING = 16
 ITEM = re.compile(rb'\{"item":(\d+),')
 
 
@@ -37,8 +39,14 @@ class Messages:
 @dataclass(frozen=True, slots=True)
 class Read:
     stream: str
-    item: bytes
+    taken: TakenStream
+    max_bytes: int
     result: asyncio.Future[Messages]
+
+    def item(self) -> bytes:
+        headers = {"stream-incarnation": self.taken["incarnation"]} if "incarnation" in self.taken else {}
+        item = {"stream": self.stream, "method": "GET", "offset": self.taken["offset"], "max_bytes": self.max_bytes}
+        return encode_json(item | {"headers": headers})
 
 
 class Reads:
@@ -55,39 +63,45 @@ class Reads:
             if taken.get("deleted"):
                 result.set_result(Messages([], [], taken.get("closed", False)))
                 continue
-            stream = self._subscription.name_of(taken)
-            headers = {"stream-incarnation": taken["incarnation"]} if "incarnation" in taken else {}
-            item = {"stream": stream, "method": "GET", "offset": taken["offset"], "max_bytes": max_bytes}
-            reads.append(Read(stream, encode_json(item | {"headers": headers}), result))
-        for request in in_requests(reads, lambda read: len(read.item)):
-            task = start_task(send(self._subscription.connection, request))
-            self._requests.add(task)
-            task.add_done_callback(self._requests.discard)
+            reads.append(Read(self._subscription.name_of(taken), taken, max_bytes, result))
+        self._start_requests(reads)
         return results
 
     def abort(self) -> None:
         for task in self._requests:
             task.cancel()
 
+    def _start_requests(self, reads: list[Read]) -> None:
+        items = [(read, read.item()) for read in reads]
+        for request in in_requests(items, lambda entry: len(entry[1])):
+            task = start_task(self._send(request))
+            self._requests.add(task)
+            task.add_done_callback(self._requests.discard)
 
-async def send(connection: Connection, reads: list[Read]) -> None:
-    """However it ends, each read then has a result or an error."""
-    failure: Exception = WeirError("POST /v1/bulk has not returned all results", "unavailable")
-    body = b"[%b]" % b",".join(read.item for read in reads)
-    headers = {"content-type": JSON_TYPE}
-    call = Call("POST", "/v1/bulk", headers=headers, body=body, is_streamed=True, is_raw=True, is_idempotent=True)
-    try:
-        await receive(connection, await connection.call(call), reads)
-    except Exception as error:  # noqa: BLE001 (the reads raise it)
-        failure = error
-    finally:
-        for read in reads:
-            if not read.result.done():
-                read.result.set_exception(failure)
+    async def _send(self, items: list[tuple[Read, bytes]]) -> None:
+        """However it ends, each read then has a result or an error, or is repeated."""
+        connection = self._subscription.connection
+        reads = [read for read, _ in items]
+        repeated: list[Read] = []
+        failure: Exception = WeirError("POST /v1/bulk has not returned all results", "unavailable")
+        body = b"[%b]" % b",".join(item for _, item in items)
+        headers = {"content-type": JSON_TYPE}
+        call = Call("POST", "/v1/bulk", headers=headers, body=body, is_streamed=True, is_raw=True, is_idempotent=True)
+        try:
+            repeated = await receive(connection, await connection.call(call), reads)
+            self._start_requests(repeated)
+        except Exception as error:  # noqa: BLE001 (the reads raise it)
+            failure = error
+        finally:
+            for result in {read.result for read in reads} - {read.result for read in repeated}:
+                if not result.done():
+                    result.set_exception(failure)
 
 
-async def receive(connection: Connection, response: httpx.Response, reads: list[Read]) -> None:
+async def receive(connection: Connection, response: httpx.Response, reads: list[Read]) -> list[Read]:
+    """Returns the reads to repeat."""
     node = connection.nodes.current
+    repeated = []
     try:
         if not has_results(response):
             raise WeirError("POST /v1/bulk has not returned results: check that the URL points to Weir")
@@ -98,12 +112,17 @@ async def receive(connection: Connection, response: httpx.Response, reads: list[
             try:
                 read.result.set_result(messages_of(json.loads(line), read.stream, connection, node))
             except (WeirError, ValueError, RecursionError) as error:
-                read.result.set_exception(error)
+                if isinstance(error, WeirError) or read.max_bytes == 1:
+                    read.result.set_exception(error)
+                else:
+                    # The stream must fail right before that message, or a skip would drop another.
+                    repeated.append(replace(read, max_bytes=max(read.max_bytes // NARROWING, 1)))
     except httpx.RequestError as cause:
         connection.nodes.leave(node)
         raise WeirError(f"the response of {node} broke off: {cause!r}", "unavailable") from cause
     finally:
         await response.aclose()
+    return repeated
 
 
 async def lines_of(response: httpx.Response) -> AsyncIterator[bytes]:

@@ -15,6 +15,8 @@ from .reads import Messages
 
 # A lease has this many epochs for its writes. No step begins with less than half of them.
 EPOCHS_PER_LEASE = 1000
+# The only offset that all streams of one name share.
+FIRST_OFFSET = "0000000000000000_0000000000000000"
 # The other tasks of the application's loop get a turn this often, also if the handler never waits.
 BLOCKING_SECONDS = 0.05
 
@@ -58,7 +60,8 @@ class Turn:
         self._crew = crew
         self._lease = lease
         self._stream = stream
-        self._fence = LeasedFence(f"{fence_prefix}/{stream}", self._next_epoch)
+        incarnation = None if lease.taken.get("deleted") else lease.taken.get("incarnation")
+        self._fence = LeasedFence(f"{fence_prefix}/{stream}", self._next_epoch, stream, incarnation)
         self._began = time.monotonic()
         self._steps = steps_of(crew.job, lease, read)
         self._next = next(self._steps, None)
@@ -117,9 +120,12 @@ class Turn:
     def _call(self, step: Step) -> object:
         if not step.callback:
             return None
-        key = f"{self._crew.job.name}/{self._stream}@{step.offset}"
+        incarnation = self._lease.taken.get("incarnation")
+        place = incarnation if step.offset == FIRST_OFFSET else step.offset
+        key = f"{self._crew.job.name}/{self._stream}@{place}"
         delivery = Delivery(
             stream=self._stream,
+            incarnation=incarnation,
             offset=step.offset,
             attempt=self._lease.taken["attempt"] if self._is_first else 1,
             key=key if step.kind == "message" else f"{key}/{step.kind}",

@@ -3,6 +3,8 @@ import type { Fence } from "../producer.ts"
 /** Where a message, a close, a delete or a gap is. */
 export interface Delivery {
   stream: string
+  /** As the `incarnation` of a write, it keeps that from reaching a later stream of the same name. `fence` does so by itself. */
+  incarnation: string | undefined
   /** The offset after the message. Offsets of one stream sort as text, so store it to recognize a message that comes again. */
   offset: string
   /** 1, unless an earlier attempt has failed or its worker was lost. After a crash, a message can also come again with 1. */

@@ -7,6 +7,8 @@ import type { Messages } from "./reads.ts"
 
 /** A lease has this many epochs for its writes. No step begins with less than half of them. */
 const EPOCHS_PER_LEASE = 1000
+/** The only offset that all streams of one name share. */
+const FIRST_OFFSET = "0000000000000000_0000000000000000"
 
 /** What the turns of one worker share. */
 export interface Crew {
@@ -33,7 +35,8 @@ export class Turn {
     this.#crew = crew
     this.#lease = lease
     this.#stream = stream
-    this.#fence = new LeasedFence(`${fencePrefix}/${stream}`, () => this.#nextEpoch())
+    const { deleted, incarnation } = lease.taken
+    this.#fence = new LeasedFence(`${fencePrefix}/${stream}`, () => this.#nextEpoch(), stream, deleted ? undefined : incarnation)
   }
 
   /** Rejects with the application's error. The lease's report has the progress until then. */
@@ -61,8 +64,9 @@ export class Turn {
     if (!this.#isOver() && ((lease.taken.attempt > 1 && this.#steps > 0) || !lease.holds)) await leases.report(lease)
     if (this.#isOver() || !lease.holds) return false
     const attempt = this.#steps === 0 ? lease.taken.attempt : 1
-    const key = `${name}/${this.#stream}@${offset}${keySuffix}`
-    const result = await call?.(new LeasedDelivery(lease, { stream: this.#stream, offset, attempt, key, fence: this.#fence }))
+    const { incarnation } = lease.taken
+    const key = `${name}/${this.#stream}@${offset === FIRST_OFFSET ? incarnation : offset}${keySuffix}`
+    const result = await call?.(new LeasedDelivery(lease, { stream: this.#stream, incarnation, offset, attempt, key, fence: this.#fence }))
     if (result && isGenerator(result)) throw new TypeError("a handler cannot be a generator, as its body would never run")
     this.#steps++
     lease.report.offset = offset
@@ -85,6 +89,7 @@ export class Turn {
 
 class LeasedDelivery implements Delivery {
   declare stream: string
+  declare incarnation: string | undefined
   declare offset: string
   declare attempt: number
   declare key: string
