@@ -20,8 +20,9 @@ const RENEWALS_PER_LEASE: u64 = 4;
 
 /// Print the new messages of a subscription's streams until Ctrl-C, and acknowledge them.
 ///
-/// Messages are acknowledged after they are printed, so a message may be printed again after a failure. Several of these
-/// commands share the streams of a worker subscription. The names of the streams, and their ends, go to stderr.
+/// Messages are acknowledged after they are printed, so a message may be printed again after a failure, and what is still
+/// in a pipe when its reader dies does not come again. Several of these commands
+/// share the streams of a worker subscription. The names of the streams, and their ends, go to stderr.
 #[derive(Debug, Args)]
 pub(super) struct TailArgs {
     /// The subscription
