@@ -83,12 +83,24 @@ pub(super) fn check_auth(state: &MetaState, has_auth: bool) -> Result<(), OpenEr
     if has_auth || state.auth() != Auth::Required || in_use(state).count() > 1 {
         return Ok(());
     }
-    Err(OpenError::Replica(
+    Err(lacks_auth())
+}
+
+/// Refuses a restored node without its backup's authentication before it forms a cluster, which waiting nodes would join at once.
+pub(super) fn check_restored_auth(identity: &Identity, has_auth: bool) -> Result<(), OpenError> {
+    if has_auth || !identity.needs_auth() {
+        return Ok(());
+    }
+    Err(lacks_auth())
+}
+
+fn lacks_auth() -> OpenError {
+    OpenError::Replica(
         "its data has had authentication, and this node has none. Give this node its former auth settings, or add \
          --auth-token-file FILE with a new operator's token. To turn authentication off, run `weir cluster auth \
          optional` after that start"
             .to_owned(),
-    ))
+    )
 }
 
 /// Refuses the start of a node that is told to join, but has formed a cluster of its own, as by a first start without that setting.

@@ -14,7 +14,8 @@ use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
 
 use super::bootstrap::{
-    bootstrap_cluster, check_auth, check_join, check_restored_stores, complete_restored, describe_node, wait_for_state,
+    bootstrap_cluster, check_auth, check_join, check_restored_auth, check_restored_stores, complete_restored,
+    describe_node, wait_for_state,
 };
 use super::data_directory::{DataDirectory, check_may_switch};
 use super::disk_load::watch_disk_load;
@@ -471,6 +472,7 @@ impl Opening {
     ) -> Result<signal::Receiver<Arc<MetaState>>, Failure> {
         let meta = &recovered.meta;
         let manager = &services.manager;
+        check_restored_auth(&self.data_dir.identity, self.node_state.settings.has_auth())?;
         // A node without a state must reach another member to get one.
         let locator = Locator {
             commands: Arc::clone(&meta.commands),
