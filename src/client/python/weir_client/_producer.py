@@ -48,7 +48,6 @@ class LeasedFence:
     name: str
     draw: Callable[[], int]
     stream: str
-    # None if the stream is deleted.
     incarnation: str | None
 
     def next_epoch(self) -> int:

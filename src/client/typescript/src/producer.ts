@@ -25,7 +25,6 @@ export class LeasedFence implements Fence {
   readonly name: string
   readonly nextEpoch: () => number
   readonly stream: string
-  /** Absent if the stream is deleted. */
   readonly incarnation: string | undefined
 
   constructor(name: string, nextEpoch: () => number, stream: string, incarnation: string | undefined) {

@@ -15,8 +15,6 @@ from .reads import Messages
 
 # A lease has this many epochs for its writes. No step begins with less than half of them.
 EPOCHS_PER_LEASE = 1000
-# The only offset that all streams of one name share.
-FIRST_OFFSET = "0000000000000000_0000000000000000"
 # The other tasks of the application's loop get a turn this often, also if the handler never waits.
 BLOCKING_SECONDS = 0.05
 
@@ -60,8 +58,7 @@ class Turn:
         self._crew = crew
         self._lease = lease
         self._stream = stream
-        incarnation = None if lease.taken.get("deleted") else lease.taken.get("incarnation")
-        self._fence = LeasedFence(f"{fence_prefix}/{stream}", self._next_epoch, stream, incarnation)
+        self._fence = LeasedFence(f"{fence_prefix}/{stream}", self._next_epoch, stream, lease.taken.get("incarnation"))
         self._began = time.monotonic()
         self._steps = steps_of(crew.job, lease, read)
         self._next = next(self._steps, None)
@@ -121,14 +118,16 @@ class Turn:
         if not step.callback:
             return None
         incarnation = self._lease.taken.get("incarnation")
-        place = incarnation if step.offset == FIRST_OFFSET else step.offset
-        key = f"{self._crew.job.name}/{self._stream}@{place}"
+        key = f"{self._crew.job.name}/{self._stream}@{step.offset}"
+        if step.kind != "message":
+            # Two streams of one name may end at the same offset. The incarnation's second part tells them apart, and outlasts a restore.
+            key += f"/{step.kind}/{(incarnation or '').split('.')[-1]}"
         delivery = Delivery(
             stream=self._stream,
             incarnation=incarnation,
             offset=step.offset,
             attempt=self._lease.taken["attempt"] if self._is_first else 1,
-            key=key if step.kind == "message" else f"{key}/{step.kind}",
+            key=key,
             fence=self._fence,
             _aborted=self._lease.aborted,
         )

@@ -7,8 +7,6 @@ import type { Messages } from "./reads.ts"
 
 /** A lease has this many epochs for its writes. No step begins with less than half of them. */
 const EPOCHS_PER_LEASE = 1000
-/** The only offset that all streams of one name share. */
-const FIRST_OFFSET = "0000000000000000_0000000000000000"
 
 /** What the turns of one worker share. */
 export interface Crew {
@@ -35,8 +33,7 @@ export class Turn {
     this.#crew = crew
     this.#lease = lease
     this.#stream = stream
-    const { deleted, incarnation } = lease.taken
-    this.#fence = new LeasedFence(`${fencePrefix}/${stream}`, () => this.#nextEpoch(), stream, deleted ? undefined : incarnation)
+    this.#fence = new LeasedFence(`${fencePrefix}/${stream}`, () => this.#nextEpoch(), stream, lease.taken.incarnation)
   }
 
   /** Rejects with the application's error. The lease's report has the progress until then. */
@@ -65,7 +62,8 @@ export class Turn {
     if (this.#isOver() || !lease.holds) return false
     const attempt = this.#steps === 0 ? lease.taken.attempt : 1
     const { incarnation } = lease.taken
-    const key = `${name}/${this.#stream}@${offset === FIRST_OFFSET ? incarnation : offset}${keySuffix}`
+    // Two streams of one name may end at the same offset. The incarnation's second part tells them apart, and outlasts a restore.
+    const key = `${name}/${this.#stream}@${offset}${keySuffix && `${keySuffix}/${incarnation?.split(".").at(-1) ?? ""}`}`
     const result = await call?.(new LeasedDelivery(lease, { stream: this.#stream, incarnation, offset, attempt, key, fence: this.#fence }))
     if (result && isGenerator(result)) throw new TypeError("a handler cannot be a generator, as its body would never run")
     this.#steps++
