@@ -28,19 +28,22 @@ export function test(name, body) {
 }
 
 /** Runs tests at the same time, which the `node:test` of Deno and Bun cannot, and ends the process. */
-export async function describe(subject, addTests) {
+export async function describe(subject, addTests, { concurrency = Infinity } = {}) {
   addTests()
-  const timeLimit = sleep(600_000).then(() => assert.fail("timed out"))
   let failures = 0
   async function run([name, body]) {
     try {
-      await Promise.race([body(), timeLimit])
+      await Promise.race([body(), sleep(600_000).then(() => assert.fail("timed out"))])
       console.log(`ok: ${subject}: ${name}`)
     } catch (error) {
       failures++
       console.error(`FAILED: ${subject}: ${name}`, error)
     }
   }
-  await Promise.all([...tests].map(run))
+  const waiting = [...tests]
+  async function runWaiting() {
+    while (waiting.length > 0) await run(waiting.shift())
+  }
+  await Promise.all(range(Math.min(concurrency, tests.size)).map(runWaiting))
   process.exit(failures > 0 ? 1 : 0)
 }

@@ -13,6 +13,8 @@ import { Host, request, stored } from "./remote.mjs"
 /** Longer than any test waits, so a stream that reaches another worker was given back. */
 const LONG_LEASE_MS = 600_000
 const SHORT_LEASE_MS = 3000
+/** On a busy machine, more would make a request outlast a short lease. */
+const CASES_AT_ONCE = 8
 /** For conditions that need a request. */
 const POLLING = { pollMs: 100, maxPollMs: 500 }
 
@@ -560,4 +562,4 @@ await describe("workers", () => {
       await assert.rejects(client.start("work", name, pattern, options), { type: "invalid-request" }, JSON.stringify(options))
     }
   })
-})
+}, { concurrency: CASES_AT_ONCE })
