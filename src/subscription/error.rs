@@ -3,6 +3,8 @@
 use thiserror::Error;
 use weir_protocol::Fault;
 
+use crate::config::Config;
+
 macro_rules! codes {
     ($($(#[$doc:meta])* $variant:ident = $number:literal $status:literal $name:literal;)+) => {
         /// Why a request is refused. Names and numbers never change their meaning.
@@ -119,6 +121,26 @@ impl Refusal {
     #[must_use]
     pub fn exists(id: &str) -> Self {
         Self::new(Code::Exists, format!("a different subscription has the id '{id}'"))
+    }
+
+    /// As [`Self::exists`], with the reason if a worker asks. Replies are stored, so those of released rules cannot change.
+    pub(crate) fn differs(id: &str, existing: &Config, wanted: &Config) -> Self {
+        if !wanted.is_worker {
+            return Self::exists(id);
+        }
+        let difference = if !existing.is_worker {
+            format!("is of the type '{}'", existing.kind())
+        } else if existing.pattern != wanted.pattern {
+            format!("has the pattern '{}'", existing.pattern.as_deref().unwrap_or_default())
+        } else if existing.lease_ttl_ms != wanted.lease_ttl_ms {
+            format!("has a lease of {} ms", existing.lease_ttl_ms)
+        } else if existing.from_start != wanted.from_start {
+            "has another start".to_owned()
+        } else {
+            "has another webhook or description".to_owned()
+        };
+        let advice = "Keep its settings, or use another id to begin afresh";
+        Self::new(Code::Exists, format!("the subscription '{id}' {difference}. {advice}"))
     }
 
     /// The refusal of what only the protocol's types of subscription have.

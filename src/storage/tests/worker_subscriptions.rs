@@ -25,6 +25,9 @@ crate::suite! {
     streams_of_silent_workers_come_back_at_different_times,
     stream_between_two_others_of_its_name_is_reported_as_missed,
     stream_that_is_deleted_before_its_watch_is_reported_as_missed,
+    skip_of_missed_messages_leaves_the_delete,
+    restore_keeps_the_report_of_a_missed_stream,
+    changed_setting_is_named,
 }
 
 const ID: &str = "s";
@@ -365,7 +368,7 @@ fn stream_that_is_replaced_before_its_first_notification_is_reported(store: &mut
     assert_eq!((next.deleted, next.missed, position(&next)), (false, false, 0));
 }
 
-fn stream_that_is_deleted_before_its_watch_is_reported_as_missed(store: &mut Store) {
+fn delete_before_watch(store: &Store) {
     let empty = |gone| {
         let seen = StreamPosition {
             incarnation: 1,
@@ -381,6 +384,57 @@ fn stream_that_is_deleted_before_its_watch_is_reported_as_missed(store: &mut Sto
         moved: empty(true),
     };
     run(store, ID, Action::Watching(watching)).unwrap();
+}
+
+fn stream_that_is_deleted_before_its_watch_is_reported_as_missed(store: &mut Store) {
+    delete_before_watch(store);
     let ended = take_one(store);
     assert_eq!((ended.deleted, ended.missed), (true, true));
+}
+
+fn skip_of_missed_messages_leaves_the_delete(store: &mut Store) {
+    delete_before_watch(store);
+    report(store, &take_one(store), 0, fails);
+    let stream = "a".to_owned();
+    run(store, ID, Action::Skip(Skip { stream, from: 0, to: 0 })).unwrap();
+    let ended = take_one(store);
+    assert_eq!((ended.deleted, ended.missed), (true, false));
+    assert_eq!(state(store).missed_streams, 1);
+}
+
+fn restore_keeps_the_report_of_a_missed_stream(store: &mut Store) {
+    begin(store, &["a"]);
+    report(store, &take_one(store), 3, |_| {});
+    store.delete("a").unwrap();
+    store.created("a", text_stream());
+    store.append("a", text("two")).unwrap();
+    relay(store);
+    // The first restore finds the second stream gone, and the next one must not forget that.
+    for _ in 0..2 {
+        let restored = [("a".to_owned(), StreamPosition::default())];
+        run(store, ID, Action::Restore(StreamPositions::from_iter(restored))).unwrap();
+        let ended = take_one(store);
+        assert_eq!((ended.deleted, ended.missed), (true, true));
+    }
+}
+
+fn changed_setting_is_named(store: &mut Store) {
+    begin(store, &[]);
+    for (body, difference) in [
+        (
+            r#"{"type": "worker", "pattern": "a/*", "lease_ttl_ms": 10000}"#,
+            "has the pattern '*'",
+        ),
+        (r#"{"type": "worker", "pattern": "*"}"#, "has a lease of 10000 ms"),
+    ] {
+        let create = Create {
+            config: Config::parse(body.as_bytes()).unwrap(),
+            ..Create::default()
+        };
+        let refusal = run(store, ID, Action::Create(create)).unwrap_err();
+        assert!(
+            refusal.code == Code::Exists && refusal.message.contains(difference),
+            "{refusal:?}"
+        );
+    }
 }

@@ -122,7 +122,7 @@ impl Subscription {
         let owner = create.owner.and_then(|owner| owner.stored_by(context.rules));
         if let Some(mut before) = before {
             if before.config != create.config {
-                return (Change::None, Err(Refusal::exists(&id)));
+                return (Change::None, Err(Refusal::differs(&id, &before.config, &create.config)));
             }
             let takes_over = create.takes_over && context.rules.records_owners();
             if takes_over {

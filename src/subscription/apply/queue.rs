@@ -177,15 +177,15 @@ impl Subscription {
         if work.lease.is_none() {
             work.ready_at = None;
         }
-        if link.resumes_at() > link.position() {
+        if link.resumes_at() > link.position() || work.has_unseen_loss {
             link.cursor = Some(link.resumes_at());
+            work.has_unseen_loss = false;
             self.missed_streams += 1;
         } else if link.is_pending() {
             link.cursor = Some(skip.to.clamp(skip.from, link.seen.tail));
         } else if link.has_unhandled_close() {
             work.has_handled_close = true;
         } else if link.seen.gone {
-            self.missed_streams += u64::from(work.has_unseen_loss);
             self.end_stream(&skip.stream, context);
             return Ok(());
         }
@@ -326,8 +326,9 @@ impl Subscription {
             let Some(link) = self.links.get_mut(stream) else {
                 continue;
             };
+            let before = link.work.take().unwrap_or_default();
             let mut work = Work {
-                has_handled_close: link.work.as_ref().is_some_and(|work| work.has_handled_close),
+                has_handled_close: before.has_handled_close,
                 ..Work::default()
             };
             if now.exists() && now.incarnation == link.seen.incarnation {
@@ -335,6 +336,8 @@ impl Subscription {
                 link.cursor = link.cursor.map(|cursor| cursor.min(now.tail));
                 work.has_handled_close &= now.is_closed();
             } else {
+                let is_lost = |next: StreamPosition| next.tail > next.base && next.incarnation != now.incarnation;
+                work.has_unseen_loss = before.has_unseen_loss || before.next.is_some_and(is_lost);
                 // The restored cluster reuses incarnation ids that the old one assigned after the backup.
                 link.seen.incarnation = 0;
                 link.seen.gone = true;
