@@ -107,6 +107,8 @@ pub(crate) const EMPTY_TAKE_PAUSE: Duration = Duration::from_millis(2);
 
 /// Streams of one subscription that are watched in one round.
 pub(crate) const WATCHES_PER_ROUND: usize = 10_000;
+/// Watches that a group's subscriptions share at a time. Those for one group then go into the same few log entries.
+pub(crate) const WATCHES_IN_FLIGHT: usize = 1024;
 
 /// A page of a subscription's links with fewer than this is the last one, however long their names are.
 pub(crate) const MIN_FULL_PAGE_LINKS: usize = 128;

@@ -12,7 +12,10 @@ use super::duties::until;
 use super::pattern::{is_gone, pattern_of};
 use super::recheck::Before;
 use super::{Service, counters, ops};
-use crate::base::limits::{SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, UPKEEP_PER_ROUND, WATCHES_PER_ROUND};
+use crate::base::limits::{
+    SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, SUBSCRIPTION_STEPS_IN_FLIGHT, UPKEEP_PER_ROUND, WATCHES_IN_FLIGHT,
+    WATCHES_PER_ROUND,
+};
 use crate::replication::group::Group;
 
 impl Service {
@@ -24,7 +27,8 @@ impl Service {
         let queue = ops::queued(group, Queue::Upkeep, UPKEEP_PER_ROUND, is_ready).await?;
         let now = group.host.now().steady.as_millis();
         let (due, later): (Vec<_>, Vec<_>) = queue.into_iter().partition(|(at, _)| *at <= now);
-        let steps = due.iter().map(|entry| self.run_upkeep(group, entry, now));
+        let concurrency = (WATCHES_IN_FLIGHT / due.len().max(1)).max(SUBSCRIPTION_STEPS_IN_FLIGHT);
+        let steps = due.iter().map(|entry| self.run_upkeep(group, entry, now, concurrency));
         let mut delay = match later.first() {
             Some((at, _)) => until(*at, now),
             None if due.len() == UPKEEP_PER_ROUND => Duration::ZERO,
@@ -49,6 +53,7 @@ impl Service {
         group: &Group,
         (due_at, id): &QueueEntry,
         now: u64,
+        concurrency: usize,
     ) -> Result<(), SubscriptionFailure> {
         if id.is_empty() {
             return self.propose(group, "", Action::TurnKeys(Nothing {})).await.map(drop);
@@ -88,7 +93,7 @@ impl Service {
                 .iter()
                 .filter(|(_, link)| link.is_pending() && !link.watched);
             let pending = pending.map(|(stream, link)| (stream.clone(), link.seen.clone()));
-            let watched = self.watch(&subscription, pending.collect()).await;
+            let watched = self.watch(&subscription, pending.collect(), concurrency).await;
             return work_off().await.and(watched);
         }
         if duties.matches {
@@ -97,7 +102,7 @@ impl Service {
         // One step may fail on an unavailable group; the other still runs. The remaining watches are set in later rounds.
         let has_watches = !duties.watches.is_empty();
         let batch = duties.watches.into_iter().take(WATCHES_PER_ROUND).collect();
-        let mut watched = self.watch(&subscription, batch).await;
+        let mut watched = self.watch(&subscription, batch, concurrency).await;
         if *due_at == 0 && (!has_watches || watched.is_err()) {
             watched = watched.and(work_off().await);
         }

@@ -26,12 +26,13 @@ impl Service {
         &self,
         subscription: &Subscription,
         streams: Vec<(String, StreamPosition)>,
+        concurrency: usize,
     ) -> Result<(), SubscriptionFailure> {
         let watches = stream::iter(streams).map(async |(stream, known)| {
             let result = self.watch_one(subscription, &stream, known.clone()).await;
             (stream, known, result)
         });
-        let results: Vec<_> = watches.buffer_unordered(SUBSCRIPTION_STEPS_IN_FLIGHT).collect().await;
+        let results: Vec<_> = watches.buffer_unordered(concurrency).collect().await;
         let mut set = Vec::new();
         let mut moved = Vec::new();
         let mut failure = Ok(());
