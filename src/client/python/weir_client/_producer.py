@@ -6,7 +6,7 @@ import secrets
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Protocol, TypedDict
+from typing import Protocol, TypedDict, TypeVar, cast
 from urllib.parse import quote
 
 import httpx
@@ -39,6 +39,9 @@ class FenceOptions(TypedDict, total=False):
     Says in place of the clock which is earlier, if `fence` is a string. It may be the number of a job's attempt, and can be
     used only once.
     """
+
+
+Options = TypeVar("Options", bound=FenceOptions)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,10 +83,12 @@ class Identity:
             )
 
 
-def leased_incarnation(name: str, options: FenceOptions) -> str | None:
+def bound_to_lease(name: str, options: Options) -> Options:
     """Keeps a handler's write from reaching a stream that has replaced its own."""
     fence = options.get("fence")
-    return fence.incarnation if isinstance(fence, LeasedFence) and fence.stream == name else None
+    if isinstance(fence, LeasedFence) and fence.stream == name and fence.incarnation:
+        return cast(Options, {"incarnation": fence.incarnation, **options})
+    return options
 
 
 def identity_of(options: FenceOptions, key: str | None = None) -> Identity:

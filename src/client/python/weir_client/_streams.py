@@ -11,7 +11,7 @@ import httpx
 from ._connection import Call, Connection, Fields, checked
 from ._errors import MISSING, WeirError, as_restart, restart_error
 from ._messages import JSON_TYPE, body_of, decode, format_of
-from ._producer import FenceOptions, identity_of, leased_incarnation
+from ._producer import FenceOptions, bound_to_lease, identity_of
 
 # An offset that only this package knows. Unlike `-1`, it is refused once the stream has lost its beginning.
 BEGINNING = "beginning"
@@ -191,15 +191,13 @@ def exists_error(name: str, cause: WeirError) -> WeirError:
 
 
 async def append(connection: Connection, name: str, messages: Sequence[object], options: AppendOptions) -> Position:
-    options = checked(options, AppendOptions)
+    options = bound_to_lease(name, checked(options, AppendOptions))
     if options.get("snapshot") and not options.get("expected_offset"):
         raise TypeError(
             "a snapshot needs expected_offset, the offset of the read that it sums up, or it could hide another writer's message"
         )
     body = body_of(format_of(options.get("content_type", JSON_TYPE)), messages)
     identity = identity_of(options, options.get("key"))
-    if incarnation := leased_incarnation(name, options):
-        options = {"incarnation": incarnation, **options}
     # A close can be repeated without a producer.
     response = await post(connection, name, body, options, identity.headers(0) if body or identity.is_fenced else {})
     identity.require_unused_epoch(name, bool(body), response.status_code, response.headers)

@@ -11,7 +11,7 @@ from ._errors import MISSING, WeirError, closed_error
 from ._items import Producer
 from ._messages import JSON_TYPE, format_of
 from ._outbox import Outbox
-from ._producer import identity_of, leased_incarnation
+from ._producer import bound_to_lease, identity_of
 from ._runner import background_loop, is_background, paced, run_on
 from ._sender import Sender
 from ._streams import CreateOptions, StreamInfo, info_of, put, require_head
@@ -26,10 +26,8 @@ class Writers:
         self._outboxes: set[Outbox] = set()
 
     async def open(self, name: str, options: WriterOptions, interval: float) -> AsyncWriter:
-        options = checked(options, WriterOptions)
+        options = bound_to_lease(name, checked(options, WriterOptions))
         identity = identity_of(options)
-        if incarnation := leased_incarnation(name, options):
-            options = {"incarnation": incarnation, **options}
         sender = self._sender(interval)
         loop = asyncio.get_running_loop()
         connection = self._connection.for_caller()

@@ -93,9 +93,10 @@ class Reads:
         except Exception as error:  # noqa: BLE001 (the reads raise it)
             failure = error
         finally:
-            for result in {read.result for read in reads} - {read.result for read in repeated}:
-                if not result.done():
-                    result.set_exception(failure)
+            awaited = {read.result for read in repeated}
+            for read in reads:
+                if not read.result.done() and read.result not in awaited:
+                    read.result.set_exception(failure)
 
 
 async def receive(connection: Connection, response: httpx.Response, reads: list[Read]) -> list[Read]:
