@@ -223,6 +223,34 @@ await describe("workers", () => {
     assert.equal(new Set(worker.steps.map(({ key }) => key)).size, 4)
   })
 
+  test("two forks of one name at one offset end with different keys", async () => {
+    const subject = await subjectWith({ source: [1] })
+    const worker = await subject.work()
+    for (const expected of [["close"], ["close", "delete", "close"]]) {
+      await subject.send("PUT", "fork", undefined, { "stream-forked-from": subject.stream("source"), "stream-closed": "true" })
+      await untilSeen(worker, "fork", expected)
+      await subject.send("DELETE", "fork")
+    }
+    await untilSeen(worker, "fork", ["close", "delete", "close", "delete"])
+    await stop(worker)
+    assert.equal(new Set(stepsAt(worker, "fork").map(({ key }) => key)).size, 4)
+  })
+
+  test("the fence of a delete does not reach the next stream of that name", async () => {
+    const subject = await subjectWith({ a: [1] })
+    await subject.drain()
+    await subject.send("DELETE", "a")
+    await subject.send("PUT", "a", [2])
+    const thaw = withResolvers()
+    const worker = await subject.work(() => thaw.promise)
+    const { kind, step, stream } = await until(() => worker.steps[0])
+    assert.equal(kind, "delete")
+    await assert.rejects(worker.call("append", [stream, ["late"]], { fence: { step } }), { type: "incarnation-mismatch" })
+    thaw.resolve()
+    await stop(worker)
+    assert.deepEqual(await stored(stream), [2])
+  })
+
   test("a subscription that is created again fences the workers of the earlier one", async () => {
     const subject = await subjectWith({ a: [1] })
     const output = `tests/${randomUUID()}`
@@ -541,7 +569,7 @@ await describe("workers", () => {
     await assert.rejects(subject.drain({ client: { token: jwt(600, "read:tests") } }), { type: "forbidden" })
     await subject.drain()
     subject.pattern += "/other"
-    await assert.rejects(subject.drain(), { type: "subscription-already-exists" })
+    await assert.rejects(subject.drain(), { type: "subscription-already-exists", message: /has the pattern/ })
   })
 
   test("bad arguments are refused", async () => {
