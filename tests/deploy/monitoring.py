@@ -158,7 +158,7 @@ def promtool(title: str, spec: Object, tests: list[Object]) -> Iterator[str]:
         command = [program, "test", "rules", "tests.yaml"]
         # By default, it spends much of its time on collecting garbage.
         lazy = os.environ | {"GOGC": "1000"}
-        # It needs a minute of CPU time, and gets only what other tests leave idle. So only the runner limits its time.
+        # It needs a minute of CPU time, beside other tests. So only the runner limits its time.
         done = subprocess.run(command, cwd=directory, env=lazy, check=False, capture_output=True, text=True)
     if done.returncode:
         yield f"{title}: promtool test rules:\n{done.stdout}{done.stderr}"
