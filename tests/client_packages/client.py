@@ -27,6 +27,7 @@ import httpx
 from support import NODES, PATIENT, PROXIES, TEXT, TOKEN, Case, collect, new_name, run_program, weir
 from weir_client import AsyncWeir, RestartError, Weir, WeirError
 from weir_client._connection import Connection
+from weir_client._outbox import Outbox
 from weir_kit import wait_until
 
 
@@ -232,6 +233,28 @@ def tokens():
 next(suspended := tokens())
 """
         self.assertIn("stream-closed", run_program(new_name(), code).stderr)
+
+    def test_threads_share_a_block_and_keep_their_order(self):
+        with weir.writer(name := new_name(), create={}) as writer, ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda thread: [writer.append([thread, n]) for n in range(2000)], range(4)))
+        stored = weir.read(name).messages
+        for thread in range(4):
+            self.assertEqual([n for own, n in stored if own == thread], list(range(2000)))
+
+    def test_no_message_of_another_thread_follows_the_error_message(self):
+        set_end = Outbox._set_end
+
+        def append_just_before(outbox, end):
+            if outbox is writer._outbox:
+                with contextlib.suppress(ValueError):
+                    writer.append("late")
+            set_end(outbox, end)
+
+        writer = weir.writer(name := new_name(), create={}, error_message="failed")
+        with mock.patch.object(Outbox, "_set_end", append_just_before), self.assertRaises(KeyError), writer:
+            writer.append("first")
+            raise KeyError
+        self.assertEqual(weir.read(name).messages, ["first", "failed"])
 
     def test_failed_writer_is_freed(self):
         async def fail():

@@ -241,24 +241,34 @@ class Threads(UnhurriedCase):
     def test_signal_handler_may_flush_or_disconnect_within_an_append(self):
         """A trace function stands for the handler, as it can run at every line."""
         code = """
-import contextlib
 def flush(*_):
     writer.flush()
     return flush
 def disconnect(frame, *_):
-    if frame.f_code.co_name == "call_soon_threadsafe":
+    if frame.f_code.co_name == "%s":
         weir.disconnect()
 weir = connect()
 writer = weir.writer(name, create={}).__enter__()
 sys.settrace(flush)
 writer.append(1)
+sys.settrace(None)
+writer._is_in_block = %s
 sys.settrace(disconnect)
-with contextlib.suppress(ValueError):
+try:
     writer.append(2)
-    sys.exit("the append has succeeded after the disconnect")
+except ValueError:
+    print("refused")
 """
-        ended = run_program(name := new_name(), code)
-        self.assertEqual((ended.returncode, weir.read(name).messages), (0, [1]), ended.stderr)
+        # Within a block, the message is queued before the other thread is woken, so the disconnect stores it.
+        for function, is_in_block, output, stored in [
+            ("call_soon_threadsafe", False, "refused\n", [1]),
+            ("_enqueue", True, "refused\n", [1]),
+            ("call_soon_threadsafe", True, "", [1, 2]),
+        ]:
+            with self.subTest(function, is_in_block=is_in_block):
+                ended = run_program(name := new_name(), code % (function, is_in_block))
+                outcome = (ended.returncode, ended.stdout, weir.read(name).messages)
+                self.assertEqual(outcome, (0, output, stored), ended.stderr)
 
     def test_exception_of_a_signal_handler_leaves_a_writer_intact(self):
         async def append(writer, name, interruption):

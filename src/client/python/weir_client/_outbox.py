@@ -130,10 +130,10 @@ class Outbox:
         self._check()
         self._enqueue(encoded)
 
-    def _enqueue(self, encoded: bytes) -> None:
+    def _enqueue(self, encoded: bytes, is_error: bool = False) -> None:
         entry = Entry(encoded, self._newest().end + len(encoded))
         # No call may come between this check and the append: threads switch at calls, and a close could miss the entry.
-        if self._end:
+        if self._end or (self._is_aborted and not is_error):
             raise ValueError(f"the writer of {self.producer.name} has ended")
         if not encoded:
             return
@@ -196,7 +196,7 @@ class Outbox:
             self._set_end("release")
             return
         self._is_aborted = True
-        self._enqueue(self._encoder.finish() + self._error_body)
+        self._enqueue(self._encoder.finish() + self._error_body, is_error=True)
         self._set_end("close")
         self._sender.hurry(self)
 

@@ -77,6 +77,11 @@ class Writer:
 
     def append(self, message: object) -> None:
         """Queues a message within `with`, and otherwise waits until it is stored. Raises if the writer has failed."""
+        self._runner.check()
+        # A change of threads costs far more than the message. With a long queue, it gives the sender time to catch up.
+        if self._is_in_block and self._outbox.is_ready():
+            self._outbox.append(message)
+            return
 
         async def append() -> None:
             self._writer.append(message)
