@@ -138,6 +138,19 @@ describe("the requests", { concurrency: true }, () => {
   })
 
   if (nodeVersion) {
+    test("single appends keep their connection", async () => {
+      async function program({ Weir, url, name, token }) {
+        const { subscribe } = await import("node:diagnostics_channel")
+        let connections = 0
+        subscribe("undici:client:connected", () => connections++)
+        const weir = new Weir({ nodes: url, token, timeoutMs: 100_000 })
+        await weir.create(name)
+        for (let number = 0; number < 20; number++) await weir.append(name, [number])
+        assert.ok(connections > 0 && connections < 10, `${connections} connections`)
+      }
+      await run(program, { url: nodes[0], name: newName() })
+    })
+
     test("writes use the application's dispatcher, and show in its traces", async () => {
       async function program({ Weir, url }) {
         const { subscribe } = await import("node:diagnostics_channel")

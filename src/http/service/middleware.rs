@@ -31,6 +31,7 @@ pub(super) async fn pass(front_end: &FrontEnd, call: &mut Call) -> Response {
     let pending = is_client_port.then(|| common.request_metrics.begin(operation, started));
     let is_head = request.method == Method::HEAD;
     let is_http_1 = request.version < Version::HTTP_2;
+    let keeps_connection = is_head && request.version == Version::HTTP_11;
     observe::note_operation(request, operation);
     let origin = common.cors.allowed_origin(&request.headers);
     let may_embed = callers::may_embed(&common.settings, &common.cors, &request.headers);
@@ -62,6 +63,11 @@ pub(super) async fn pass(front_end: &FrontEnd, call: &mut Call) -> Response {
         if !matches!(call.route, Route::Append) {
             response.headers_mut().remove(CONTENT_LENGTH);
         }
+    }
+    if keeps_connection {
+        // Without this or a length, Node.js closes the connection after a HEAD, which its client sends before each append.
+        let keep_alive = const { HeaderValue::from_static("keep-alive") };
+        response.headers_mut().entry(CONNECTION).or_insert(keep_alive);
     }
     // Keeps browsers from guessing another content type.
     let nosniff = const { HeaderValue::from_static("nosniff") };

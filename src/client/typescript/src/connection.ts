@@ -306,9 +306,9 @@ export class Connection {
     return withQuery(path, { link: URL.canParse(secret) ? (new URL(secret).searchParams.get("link") ?? undefined) : secret })
   }
 
-  /** Reads need `fetch` for its redirects and compression, and the application's own requests for their options. */
+  /** A GET needs `fetch` for its compression and its streamed body, and the application's own requests for their options. */
   #dispatcher(node: string, call: Call): Dispatcher | undefined {
-    if (this.#needsFetch || this.#options.fetch || call.init || isRead(call.method)) return undefined
+    if (this.#needsFetch || this.#options.fetch || call.init || call.method === "GET") return undefined
     const dispatcher = dispatcherOfFetch()
     return dispatcher && (this.#protocol(node)?.dispatcher ?? dispatcher)
   }

@@ -1,6 +1,6 @@
-// Hands a write straight to the dispatcher of undici, which is the connection pool below the `fetch` of Node.js. Most of the CPU time of
-// `fetch` goes to its web streams, signals and headers. Unlike `node:http`, the dispatcher has the application's proxy, certificates,
-// mocks and tracing.
+// Hands a write or a HEAD straight to the dispatcher of undici, which is the connection pool below the `fetch` of Node.js. Most of the
+// CPU time of `fetch` goes to its web streams, signals and headers. Unlike `node:http`, the dispatcher has the application's proxy,
+// certificates, mocks and tracing.
 import { concat } from "./messages.ts"
 import { hasNewDispatcher, type Dispatcher } from "./runtime.ts"
 import type { Watchdog } from "./time.ts"
@@ -46,7 +46,8 @@ export class Exchange {
 
   constructor(dispatcher: Dispatcher, { origin, path, method, headers, body }: Write, receiver: Receiver | undefined) {
     this.#receiver = receiver
-    const options = { origin, path, method, headers: { ...USUAL_HEADERS, ...headers }, body, maxRedirections: 0 }
+    // Without `reset`, undici closes the connection after a HEAD, which precedes each single append.
+    const options = { origin, path, method, headers: { ...USUAL_HEADERS, ...headers }, body, maxRedirections: 0, reset: false }
     dispatcher.dispatch(options, hasNewDispatcher() ? this.#handler() : this.#olderHandler())
   }
 
