@@ -62,7 +62,7 @@ fn continue_lines(out: &mut String, text: &str, mut is_line_empty: bool) -> bool
         if is_line_empty && rest.starts_with(' ') {
             out.push(' ');
         }
-        let Some(end) = rest.bytes().position(|byte| matches!(byte, b'\r' | b'\n')) else {
+        let Some(end) = memchr::memchr2(b'\r', b'\n', rest.as_bytes()) else {
             out.push_str(rest);
             return is_line_empty && rest.is_empty();
         };
