@@ -13,6 +13,7 @@ use weir_cluster::{AdminError, Node, RepairOptions};
 use weir_journal::{Capacity, Disk, DiskFile, Metadata, RealDisk};
 use weir_protocol::{Consistency, WriteOptions};
 use weir_storage::{RealFiles, SparseFile, StoreFiles};
+use weir_test_kit::noise;
 use weir_test_kit::raft_log::purges_entry;
 use weir_test_kit::wait::eventually_async;
 
@@ -176,7 +177,7 @@ impl Cluster {
             .await
             .unwrap();
         for _ in 0..16 {
-            append(&nodes[0], "old", &"x".repeat(MIB as usize / 2)).await;
+            append(&nodes[0], "old", &noise("old", MIB as usize / 2)).await;
         }
         let last_old = hosts(&nodes).map(|node| extent(node).0).max().unwrap();
         // A log is purged only up to a checkpoint, and only once a later one exists.
@@ -242,7 +243,7 @@ fn hosts(nodes: &[Node]) -> impl Iterator<Item = &Node> {
 
 /// Appends more than the usual log to the stream `new`, and waits until the replicas have made checkpoints of it.
 async fn append_beyond_usual_log(nodes: &[Node]) {
-    let text = "y".repeat(100_000);
+    let text = noise("new", 100_000);
     for _ in 0..3 {
         let before = Vec::from_iter(hosts(nodes).map(|node| extent(node).1));
         append(&nodes[0], "new", &text).await;
@@ -258,7 +259,7 @@ async fn leave_last_node_behind(nodes: &mut Vec<Node>) {
     let alarms = Alarms::of_this_test();
     nodes.pop().unwrap().close().await.unwrap();
     let (last_old, _) = extent(&nodes[0]);
-    let text = "y".repeat(MIB as usize);
+    let text = noise("old", MIB as usize);
     eventually_async("a copy is cheaper than the log", || async {
         append(&nodes[0], "old", &text).await;
         alarms.count_raft_lines(|line| purges_entry(line, last_old + 2)) == 2
@@ -276,7 +277,7 @@ async fn short_absence_costs_no_copy_even_under_a_new_leader() {
     append_beyond_usual_log(&nodes).await;
     nodes.push(cluster.reopen(leader).await);
     eventually_async("the node has everything", || async {
-        read_all(&nodes[2], "new", Consistency::Eventual).await == "y".repeat(600_000)
+        read_all(&nodes[2], "new", Consistency::Eventual).await == noise("new", 100_000).repeat(6)
     })
     .await;
     replicas_are_equal(&nodes).await;

@@ -12,6 +12,7 @@ use weir_protocol::{
     TailEvent, WriteOptions,
 };
 use weir_subscription::ListOptions;
+use weir_test_kit::noise;
 use weir_test_kit::wait::eventually_async;
 
 use crate::serving::{limit_users, used};
@@ -303,7 +304,7 @@ async fn growth_to_three_and_six_nodes_has_no_warning() {
 async fn oversized_store_is_split() {
     let mut place = Place::new().await;
     let node = place.open_automatic(4 << 20, |_| {}).await;
-    let text = "x".repeat(100_000);
+    let text = noise("large", 100_000);
     for number in 0..60 {
         let stream = format!("large/{number}");
         node.streams()

@@ -8,6 +8,7 @@ use weir_admin_api::work::{WorkEntry, WorkSummary};
 use weir_budget::Client;
 use weir_cluster::{Node, RepairOptions};
 use weir_protocol::WriteOptions;
+use weir_test_kit::noise;
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::support::{Place, append, create_text, name, three, until_led};
@@ -24,7 +25,7 @@ async fn fill(node: &Node) {
             .create(Client::node(), &name(&stream), create_text(), WriteOptions::default())
             .await
             .unwrap();
-        append(node, &stream, &"x".repeat(STREAM_BYTES)).await;
+        append(node, &stream, &noise("data", STREAM_BYTES)).await;
     }
 }
 

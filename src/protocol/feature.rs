@@ -154,6 +154,8 @@ features! {
         Promotion,
         /// The cluster remembers which tokens were revoked.
         RevokedTokens,
+        /// A store compresses its rows.
+        CompressedRows,
     }
 }
 

@@ -10,6 +10,7 @@ use weir_cluster::meta::placement::assign_slots;
 use weir_cluster::meta::slot_of;
 use weir_test_kit::alarms::{Injected, declare};
 use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::noise;
 use weir_test_kit::paths::{scratch, tests_dir};
 use weir_test_kit::printed::Printed;
 use weir_test_kit::process::program;
@@ -18,9 +19,7 @@ use weir_test_kit::s3::S3;
 use weir_test_kit::wait::eventually;
 
 use super::history::copy_dir;
-use super::operator::{
-    admin, append, assert_holds, client, command, create, delete, follow, noise, status, stores, stream,
-};
+use super::operator::{admin, append, assert_holds, client, command, create, delete, follow, status, stores, stream};
 use super::tier::{fork, wait_until_tiered};
 
 /// A proxy for an admin port that dies for good when it is asked for `path`.

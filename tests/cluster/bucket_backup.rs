@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
 use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::noise;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::process::program;
 use weir_test_kit::proxy::Fate;
 use weir_test_kit::s3::{Fault, S3, SECRET_KEY};
 use weir_test_kit::wait::eventually;
 
-use super::operator::{append, assert_holds, command, create, metric, noise, status, stream};
+use super::operator::{append, assert_holds, command, create, metric, status, stream};
 
 const BACKED_UP: &str = "weir_backup_completed_timestamp_seconds";
 

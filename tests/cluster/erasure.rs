@@ -8,13 +8,14 @@ use weir_storage::compression::decompress;
 use weir_storage::features::tier::{self, Block, ObjectId};
 use weir_test_kit::alarms::{Injected, declare};
 use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::noise;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::printed::Printed;
 use weir_test_kit::s3::{Fault, S3};
 use weir_test_kit::wait::eventually;
 
 use super::operator::{
-    append, assert_holds, client, command, create, delete, follow, metric, noise, offset, status, stream, text,
+    append, assert_holds, client, command, create, delete, follow, metric, offset, status, stream, text,
 };
 use super::tier::{fork, wait_until_tiered};
 

@@ -1,8 +1,8 @@
 //! A disk that fills up under a node. The node refuses writes while there is still room for accepted data, and continues to
 //! serve reads. When there is space again, it recovers without a restart, with everything that it acknowledged.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -10,6 +10,7 @@ use reqwest::blocking::{Client, Response};
 use weir_test_kit::announce;
 use weir_test_kit::cluster::Cluster;
 use weir_test_kit::disk::Disk;
+use weir_test_kit::noise;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::requests::http;
 use weir_test_kit::server::Server;
@@ -21,6 +22,8 @@ const DISK_BYTES: u64 = 4 << 30;
 const FREE_BYTES: u64 = 800 << 20;
 /// Minimum free space at the first refused write: the node must refuse writes before the disk is full.
 const LEFT_BYTES: u64 = 64 << 20;
+
+static FILLER: LazyLock<String> = LazyLock::new(|| noise("filler", MESSAGE_BYTES));
 
 const STREAMS: usize = 4;
 const MESSAGE_BYTES: usize = 64 * 1024;
@@ -423,7 +426,7 @@ impl Writer {
 
     fn message(&self, number: usize) -> Vec<u8> {
         let mut message = format!("{}:{number}:", self.id).into_bytes();
-        message.resize(MESSAGE_BYTES, b'm');
+        message.extend_from_slice(&FILLER.as_bytes()[message.len()..]);
         message
     }
 

@@ -2,6 +2,7 @@
 
 use weir_test_kit::cluster::Cluster;
 use weir_test_kit::disk::Disk;
+use weir_test_kit::noise;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::wait::eventually;
 
@@ -29,7 +30,7 @@ fn full_follower_forwards_reads_and_recovers() {
     let dirs = vec![home.path().join("1"), home.path().join("2"), disk.path().join("data")];
     let mut cluster = Cluster::start_in(home, dirs, &["--groups", "2", "--keep-log-bytes", "4194304"]);
     leave_little_space(&disk);
-    let message = "x".repeat(1 << 20);
+    let message = noise("message", 1 << 20);
     let is_ready = |cluster: &Cluster| admin(cluster, SMALL, "/readyz").0 == 200;
     let overfill = |cluster: &Cluster, round: &str| {
         eventually("the other nodes lead", || {
@@ -90,11 +91,12 @@ fn writes_get_507_when_both_followers_are_full() {
     create(&url, "");
     leave_little_space(&disk);
     eventually("the node with space leads", || cluster.leader_of(1) == 0);
+    let message = noise("message", 1 << 20);
     let post = || {
         client()
             .post(&url)
             .header("content-type", "text/plain")
-            .body(vec![b'x'; 1 << 20])
+            .body(message.clone())
             .send()
             .unwrap()
             .status()

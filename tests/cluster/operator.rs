@@ -62,22 +62,6 @@ pub(super) fn text(bytes: usize) -> String {
     text
 }
 
-/// Text that is stored without compression.
-pub(super) fn noise(seed: &str, bytes: usize) -> String {
-    let next = |state: u64, byte: u8| {
-        (state ^ u64::from(byte))
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1)
-    };
-    let (mut state, mut text) = (seed.bytes().fold(0, next), vec![0; bytes.next_multiple_of(4)]);
-    for word in text.chunks_exact_mut(4) {
-        state = next(state, 0);
-        word.copy_from_slice(&((state >> 32) as u32 & 0x7f7f_7f7f).to_le_bytes());
-    }
-    text.truncate(bytes);
-    String::from_utf8(text).unwrap()
-}
-
 pub(super) fn stream(cluster: &Cluster, node: usize, name: &str) -> String {
     format!("{}/v1/stream/{name}", cluster.url(node))
 }

@@ -10,6 +10,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use weir_test_kit::alarms::Injected;
 use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::noise;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::printed::Printed;
 use weir_test_kit::process::{Process, program};
@@ -18,7 +19,7 @@ use weir_test_kit::wait::eventually;
 
 use super::history::copy_dir;
 use super::operator::{
-    admin, append, assert_holds, client, command, create, delete, metric, noise, offset, read_from, status, stream,
+    admin, append, assert_holds, client, command, create, delete, metric, offset, read_from, status, stream,
 };
 use super::tier::{fork, usage, wait_until_tiered};
 

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use weir_test_kit::alarms::{Injected, failure};
 use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::noise;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::printed::Printed;
 use weir_test_kit::raft_log::{LOG_PURGES, purges_entry};
@@ -14,7 +15,7 @@ use weir_test_kit::server::Server;
 use weir_test_kit::wait::eventually;
 
 use super::operator::{
-    admin, append, assert_holds, client, command, create, delete, follow, noise, read_from, status, stores, stream,
+    admin, append, assert_holds, client, command, create, delete, follow, read_from, status, stores, stream,
 };
 
 /// A name that needs escaping in a metric's label, and its form in a URL.
@@ -30,7 +31,7 @@ fn stopped_cluster(flags: &[&str]) -> (Cluster, String) {
     create(&stream(&cluster, 0, "neighbour"), "intact");
     let first_message = only_group(&cluster)["applied"].as_u64().unwrap() + 1;
     for number in 0..20 {
-        let message = format!("message {number:02} {}", ".".repeat(100_000));
+        let message = format!("message {number:02} {}", noise("filler", 100_000));
         append(&url, &message);
         data += &message;
         // The log is purged up to the checkpoint before the last one.

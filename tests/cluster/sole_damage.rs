@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
 
 use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::noise;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::process::program;
 use weir_test_kit::server::{Server, Storage};
@@ -44,7 +45,7 @@ fn deleting_a_damaged_stream_allows_backups_again() {
     create(&weir.stream_url("intact"), "fine");
     create(
         &weir.stream_url("damaged"),
-        &format!("{0}the middle{0}", ".".repeat(200_000)),
+        &format!("{0}the middle{0}", noise("filler", 200_000)),
     );
     weir.stop();
     // The key of the page's only row.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use weir_protocol::Offset;
 use weir_test_kit::alarms::{Injected, declare};
 use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::noise;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::printed::Printed;
 use weir_test_kit::proxy::Fate;
@@ -16,7 +17,7 @@ use weir_test_kit::s3::{Fault, S3};
 use weir_test_kit::wait::eventually;
 
 use super::operator::{
-    append, assert_holds, client, command, create, delete, follow, metric, noise, offset, read_from, status, stream,
+    append, assert_holds, client, command, create, delete, follow, metric, offset, read_from, status, stream,
 };
 use super::tier::{fork, restart_all, tier, usage, wait_until_tiered};
 

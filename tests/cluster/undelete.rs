@@ -6,14 +6,13 @@ use std::ops::Range;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use weir_test_kit::cluster::Cluster;
+use weir_test_kit::noise;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::printed::Printed;
 use weir_test_kit::process::program;
 use weir_test_kit::wait::{eventually, with_enough_time};
 
-use super::operator::{
-    append, assert_holds, client, command, create, delete, noise, offset, position, read_from, stream,
-};
+use super::operator::{append, assert_holds, client, command, create, delete, offset, position, read_from, stream};
 use super::points::{add_full_copy, add_point, head_status, json_of, location, now, trim};
 use super::tier::fork;
 

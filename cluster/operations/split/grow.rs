@@ -59,11 +59,15 @@ impl Splitter {
             group.host.read_replica_store(move |store| store.size_of(&slots))
         };
         let owned = state.slots_of(id);
-        let all = size(&owned).await?.file_bytes;
-        let half = size(&state.half_of(id)).await?.file_bytes;
-        let smaller_side = half.min(all.saturating_sub(half));
-        if all > self.options.max_group_bytes && smaller_side >= all / MIN_PART {
-            tracing::info!(group = group.id(), bytes = all, "requesting a split of a large group");
+        let all = size(&owned).await?;
+        let half = size(&state.half_of(id)).await?.plain_bytes;
+        let smaller_side = half.min(all.plain_bytes.saturating_sub(half));
+        if all.file_bytes > self.options.max_group_bytes && smaller_side >= all.plain_bytes / MIN_PART {
+            tracing::info!(
+                group = group.id(),
+                bytes = all.file_bytes,
+                "requesting a split of a large group"
+            );
             let request = Command::RequestSplit {
                 group: id,
                 slots: owned.len() as u64,

@@ -14,7 +14,7 @@ use weir_storage::{
     Storage, StorageError,
 };
 
-use crate::support::{CreateWords as _, at, fork, message, name, offset, text, text_stream, texts};
+use crate::support::{CreateWords as _, at, fork, message, name, noise, offset, text, text_stream, texts};
 use crate::{commands, support};
 
 const STREAMS: usize = 120;
@@ -72,7 +72,7 @@ fn fill(store: &dyn Storage) {
 fn fill_long(store: &dyn Storage, per_batch: usize) {
     apply(store, [commands::create(name("long"), text_stream())]);
     let messages: Vec<String> = (0..12)
-        .map(|number| format!("message {number:02} {}", ".".repeat(50_000)))
+        .map(|number| format!("message {number:02} {}", noise(50_000)))
         .collect();
     for batch in messages.chunks(per_batch) {
         apply(
@@ -393,7 +393,7 @@ fn shrink_is_not_repeated_if_copy_exceeds_estimate() {
         let stream = name(&number.to_string());
         [
             commands::create(stream.clone(), text_stream()),
-            commands::append(stream, text(&"x".repeat(65_536))),
+            commands::append(stream, text(&noise(65_536))),
         ]
     });
     apply(&store, ops);
@@ -482,7 +482,8 @@ fn settle(store: &dyn Storage) -> Result<(), StorageError> {
 
 #[test]
 fn dropping_an_unusable_page_leaves_a_store_that_serves_and_can_be_copied() {
-    let large = |text: &str| text_stream().with(message(&text.repeat(20_000)));
+    let content = |first: &str| format!("{first}{}", noise(19_999));
+    let large = |first: &str| text_stream().with(message(&content(first)));
     let drops = [
         commands::delete(name("long")),
         commands::trim(name("long"), offset(12 * 50_011)),
@@ -519,7 +520,7 @@ fn dropping_an_unusable_page_leaves_a_store_that_serves_and_can_be_copied() {
             }
             for stream in ["before", "after"] {
                 let read = support::read(&store, &name(stream), ReadFrom::Start, 1 << 20, Moment::default());
-                assert_eq!(texts(&read.unwrap()), [stream[..1].repeat(20_000)], "{case}");
+                assert_eq!(texts(&read.unwrap()), [content(&stream[..1])], "{case}");
             }
             assert_eq!(digest(&store), digest(&twin), "{case}");
             let view = store.replica().unwrap().export().unwrap();

@@ -45,7 +45,7 @@ fn erase_removes_deleted_trimmed_and_expired_bytes() {
             let text = if number % 3 == 0 { "<kept>" } else { GONE };
             store.created(&format!("s{number}"), text_stream().with(message(text)));
         }
-        store.created("large", text_stream().with(message(&"x".repeat(3 << 20))));
+        store.created("large", text_stream().with(message(&noise(3 << 20))));
         store.created("trimmed", text_stream().with(message(GONE)));
         store.append("trimmed", text("<rest>")).unwrap();
         store.created("expired", text_stream().with(message(GONE)).lasting(Lifetime::Ttl(1)));
@@ -118,7 +118,7 @@ fn erase_removes_deleted_subscription() {
 #[test]
 fn abandoned_or_superseded_erasure_leaves_no_copy() {
     let store = Store::new(Kind::Redb);
-    store.created("large", text_stream().with(message(&"x".repeat(3 << 20))));
+    store.created("large", text_stream().with(message(&noise(3 << 20))));
     store.apply(past_streams().collect());
     store.storage().checkpoint().unwrap();
     for is_overtaken in [false, true] {

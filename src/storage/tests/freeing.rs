@@ -7,7 +7,7 @@ use weir_storage::contract::{Maintenance as _, Queries as _};
 use crate::commands;
 use crate::counted::CountedFiles;
 use crate::damage::apply;
-use crate::support::{CreateWords as _, message, name, offset, text_stream};
+use crate::support::{CreateWords as _, message, name, noise, offset, text_stream};
 
 #[test]
 fn step_reads_a_bounded_part_of_a_cold_store() {
@@ -25,7 +25,7 @@ fn step_reads_a_bounded_part_of_a_cold_store() {
         let names = || (0..streams).map(|number| number.to_string());
         let store = files.open_store(&path);
         apply(&store, [commands::upgrade(RulesVersion::NEWEST)]);
-        let create = text_stream().with(message(&"x".repeat(bytes)));
+        let create = text_stream().with(message(&noise(bytes)));
         apply(
             &store,
             names().map(|stream| commands::create(name(&stream), create.clone())),

@@ -9,6 +9,7 @@
 //! | `create`, `append`, `producers`, `deletes`, `expiry`, `writer_timeouts`, `forks`, `imports` | writes, with every backend |
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
 //! | `trims` | what trims free and keep, and the precision of age limits |
+//! | `compression` | what the redb backend's compression gains, and that it changes nothing else |
 //! | `freeing` | what a step of freeing costs |
 //! | `read_ahead`, `pieces` | how many reads an export of a cold store waits for; how a checkpoint is synced |
 //! | `tier` | the cold tier's index, compared with a store that has none |
@@ -39,6 +40,7 @@ mod applications;
 mod batches;
 mod between;
 mod commands;
+mod compression;
 mod contract;
 mod counted;
 mod crash;

@@ -7,7 +7,7 @@ use weir_storage::contract::Queries as _;
 use crate::commands;
 use crate::counted::CountedFiles;
 use crate::damage::apply;
-use crate::support::{CreateWords as _, message, name, text_stream};
+use crate::support::{CreateWords as _, message, name, noise, text_stream};
 
 #[test]
 fn export_waits_for_few_of_its_reads() {
@@ -17,7 +17,7 @@ fn export_waits_for_few_of_its_reads() {
         let path = dir.path().join("store");
         let store = files.open_store(&path);
         apply(&store, [commands::upgrade(RulesVersion::NEWEST)]);
-        let create = text_stream().with(message(&"x".repeat(message_bytes)));
+        let create = text_stream().with(message(&noise(message_bytes)));
         let names = (0..streams).map(|number| name(&format!("{number:x<name_bytes$}")));
         apply(&store, names.map(|name| commands::create(name, create.clone())));
         drop(store);

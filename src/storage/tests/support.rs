@@ -16,6 +16,7 @@ use weir_storage::features::tier::Blocks;
 use weir_storage::{
     FileOptions, FileStorage, MemoryStorage, Moment, RedbOptions, RedbStorage, ScrubCursor, Storage, StorageError,
 };
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::commands;
 
@@ -270,6 +271,12 @@ pub(crate) fn at(position: u64) -> ReadFrom {
 
 pub(crate) fn content_type(text: &str) -> ContentType {
     ContentType::parse(text).unwrap()
+}
+
+/// Text that is stored without compression.
+pub(crate) fn noise(bytes: usize) -> String {
+    let random = (0_u64..).flat_map(|number| xxh3_128(&number.to_le_bytes()).to_le_bytes());
+    random.take(bytes).map(|byte| char::from(b'0' + byte % 64)).collect()
 }
 
 /// One message of a byte stream.

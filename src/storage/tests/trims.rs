@@ -234,7 +234,8 @@ fn delayed_sweep_follows_later_policy(store: &mut Store) {
 fn export_and_digest_are_independent_of_row_removal() {
     let mut store = Store::new(Kind::Redb);
     upgrade(&store);
-    fill(&store);
+    store.created("s", text_stream());
+    store.apply(vec![commands::append(name("s"), text(&noise(50_000))); 10]);
     store.created("early", fork("s", Some(7), 0));
     trim(&store, "s", 450_000);
     let export = |storage: &dyn Storage| {

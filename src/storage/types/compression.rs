@@ -1,4 +1,4 @@
-//! zstd, for the cold tier's blocks and for backups. Callers have checksums of their own.
+//! zstd, for a store's rows, the cold tier's blocks and backups. Callers have checksums of their own.
 
 use bytes::Bytes;
 

@@ -7,6 +7,9 @@ pub(crate) const MAX_ROW_BYTES: usize = 128 * 1024 - 256;
 /// Rows with fewer encoded bytes than this count as small. Housekeeping joins them into larger ones.
 pub(crate) const SMALL_ROW_BYTES: usize = MAX_ROW_BYTES / 2;
 
+/// The most payload of a compressed row. A read of one message decompresses its whole row, and larger ones would gain little.
+pub(crate) const COMPRESSED_ROW_BYTES: usize = MAX_ROW_BYTES / 4;
+
 /// When a store's active memtable reaches this size, the batch that filled it also flushes it.
 pub(crate) const MAX_MEMTABLE_BYTES: u64 = 64 << 20;
 

@@ -80,25 +80,26 @@ pub struct RowRef<'a> {
     pub(crate) payload: PayloadRef<'a>,
 }
 
-/// Bytes that can be shared, or that must be copied because they are borrowed from the store.
-#[derive(Debug, Clone, Copy)]
+/// Bytes that a reader can share, or that it must copy.
+#[derive(Debug, Clone)]
 pub(crate) enum PayloadRef<'a> {
     Shared(&'a Bytes),
+    /// From a page of the store.
     Borrowed(&'a [u8]),
+    /// A reader that shared them would hold the whole row, and count only its own part.
+    Decompressed(Bytes),
 }
 
 impl PayloadRef<'_> {
     pub(crate) fn len(&self) -> usize {
-        match self {
-            Self::Shared(bytes) => bytes.len(),
-            Self::Borrowed(bytes) => bytes.len(),
-        }
+        self.as_slice().len()
     }
 
     pub(crate) fn as_slice(&self) -> &[u8] {
         match self {
             Self::Shared(bytes) => bytes,
             Self::Borrowed(bytes) => bytes,
+            Self::Decompressed(bytes) => bytes,
         }
     }
 
@@ -106,16 +107,13 @@ impl PayloadRef<'_> {
     pub(crate) fn take(&self, range: Range<usize>) -> Bytes {
         match self {
             Self::Shared(bytes) => bytes.slice(range),
-            Self::Borrowed(bytes) => Bytes::copy_from_slice(&bytes[range]),
+            Self::Borrowed(_) | Self::Decompressed(_) => Bytes::copy_from_slice(&self.as_slice()[range]),
         }
     }
 
     /// Appends a range of the bytes to `buffer`. `range` must lie within them.
     pub(crate) fn put(&self, range: Range<usize>, buffer: &mut BytesMut) {
-        match self {
-            Self::Shared(bytes) => buffer.put_slice(&bytes[range]),
-            Self::Borrowed(bytes) => buffer.put_slice(&bytes[range]),
-        }
+        buffer.put_slice(&self.as_slice()[range]);
     }
 }
 

@@ -66,7 +66,9 @@ impl Plan {
 pub struct Size {
     /// The payload in rows.
     pub payload_bytes: u64,
-    /// About how large a store would be that had only these streams.
+    /// The same with their records.
+    pub plain_bytes: u64,
+    /// About how large a store would be that had only these streams. If they are compressed, it may be far too much.
     pub file_bytes: u64,
 }
 

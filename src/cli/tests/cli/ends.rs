@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use weir_test_kit::alarms::{Injected, Log, declare};
 use weir_test_kit::commands::{run, weir};
+use weir_test_kit::noise;
 use weir_test_kit::ports::ANY;
 use weir_test_kit::process::{Process, Signal};
 use weir_test_kit::requests::get;
@@ -136,7 +137,7 @@ fn storage_failure_exits_without_data_loss() {
     // a signal.
     let mut server = Server::start_limited(home.path(), "trap '' XFSZ; ulimit -f 140000");
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();
-    let input = vec![b'x'; 150_000_000];
+    let input = noise("log", 1_000_000).repeat(150).into_bytes();
     // Short, as the server does not respond after the failure. A busy machine may still refuse a request before it.
     let append = ["append", "log", "--retry-for", "3s"];
     let complaint = server.stream_with(&input, &append).err;

@@ -8,14 +8,16 @@ use bytes::Bytes;
 use super::commit::{self, End};
 use super::internals::containment::contain;
 use super::memtable::Memtable;
+use super::row_writer::RowWriter;
 use super::store::OpenFile;
 use super::view::FileView;
-use super::{RedbOptions, StoreFiles, fault, tables};
+use super::{RedbOptions, StoreFiles, tables};
 use crate::contract::Replication;
 use crate::features::split::gather::{ChildState, Stores};
 use crate::features::split::output::Output;
 use crate::features::split::{Built, ChangeTracker, Ownership, Phase};
 use crate::types::error::StorageError;
+use crate::types::version::RulesVersion;
 use crate::types::view::{Mutations, View};
 
 /// The result of [`ChildStore::advance`].
@@ -45,6 +47,8 @@ pub struct ChildStore {
     round: Option<Round>,
     /// Whether the last commit was not durable.
     is_dirty: bool,
+    /// Those of the parent, which say whether rows are compressed.
+    rules: RulesVersion,
 }
 
 /// A round that is under way.
@@ -74,6 +78,7 @@ impl ChildStore {
             state: ChildState::new(split_id),
             round: None,
             is_dirty: true,
+            rules: RulesVersion::FIRST,
         })
     }
 
@@ -89,7 +94,7 @@ impl ChildStore {
             applied: Some(applied),
             ..Mutations::default()
         };
-        write(&self.file, mutations, End::Checkpoint)?;
+        write(&self.file, self.rules, mutations, End::Checkpoint)?;
         drop(self.file);
         Ok(self.files.sync(&self.path)?)
     }
@@ -104,6 +109,7 @@ impl ChildStore {
             parent.track_changes(&self.tracker)?;
             self.is_tracking = true;
         }
+        self.rules = parent.rules()?;
         let round = *self.round.get_or_insert_with(|| {
             // In this order, the last round gets all changes before the fence.
             let ownership = parent.ownership();
@@ -148,7 +154,7 @@ impl ChildStore {
         let stores = Stores { parent, child: &child };
         let mut write_lazily = |mutations| {
             self.is_dirty = true;
-            write(&self.file, mutations, End::Lazy)
+            write(&self.file, self.rules, mutations, End::Lazy)
         };
         let mut output = Output::new(&mut write_lazily);
         let progress = if self.state.step(stores, split, &mut output)? {
@@ -164,23 +170,23 @@ impl ChildStore {
         output.finish()?;
         // Syncing before the fence keeps the pause of writes short.
         if self.round.is_none() && self.is_dirty && split.phase() < Phase::Fenced {
-            write(&self.file, Mutations::default(), End::Durable)?;
+            write(&self.file, self.rules, Mutations::default(), End::Durable)?;
             self.is_dirty = false;
         }
         Ok(progress)
     }
 }
 
-fn write(file: &OpenFile, mut mutations: Mutations, end: End) -> Result<(), StorageError> {
+fn write(file: &OpenFile, rules: RulesVersion, mut mutations: Mutations, end: End) -> Result<(), StorageError> {
     let transaction = commit::begin(&file.database, end)?;
     // A memtable would copy and pack the rows once more, and write them out of order.
-    let mut table = transaction.open_table(tables::ROWS).map_err(fault)?;
+    let mut writer = RowWriter::open(&transaction, rules)?;
     for (id, rows) in std::mem::take(&mut mutations.rows) {
-        commit::insert_rows(&mut table, id, &rows)?;
+        writer.insert(id, &rows)?;
     }
-    drop(table);
+    drop(writer);
     let mut memtable = Memtable::default();
     memtable.merge(mutations);
-    commit::write(&transaction, &memtable)?;
+    commit::write(&transaction, &memtable, rules)?;
     file.commit(transaction)
 }

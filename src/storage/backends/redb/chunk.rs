@@ -16,12 +16,14 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use weir_mutant::Mutant;
 
 use super::tables::{
-    FORMAT_KEY, decode_entry, decode_format, decode_record, decode_reference, decode_row, row_head, row_key, row_stream,
+    FORMAT_KEY, decode_entry, decode_format, decode_record, decode_reference, decode_row, encode_row,
+    is_compressed_row, row_key, row_stream,
 };
 use crate::features::tier::{Indexed, Object, ObjectId, Salvage};
 use crate::types::error::StorageError;
 use crate::types::ranges;
 use crate::types::row::{Row, RowRef};
+use crate::types::version::RulesVersion;
 
 pub(super) const META_TABLE: u8 = 0;
 pub(super) const STREAMS_TABLE: u8 = 1;
@@ -52,7 +54,7 @@ pub(super) fn put(chunk: &mut BytesMut, table: u8, key: &[u8], value: &[u8]) {
 
 pub(super) fn put_row(chunk: &mut BytesMut, stream_id: u64, row: &Row) {
     let key = row_key(stream_id, row.start);
-    put(chunk, ROWS_TABLE, &key, &[&row_head(&key, row), &*row.payload].concat());
+    put(chunk, ROWS_TABLE, &key, &encode_row(&key, row));
 }
 
 impl crate::features::split::Ownership {
@@ -149,6 +151,8 @@ pub struct ExportVerifier {
     unindexed: BTreeMap<u64, Incomplete>,
     objects: BTreeMap<ObjectId, Object>,
     ownership: crate::features::split::Ownership,
+    /// Those of the exported store, whose record precedes its rows.
+    pub(super) rules: RulesVersion,
 }
 
 impl ExportVerifier {
@@ -180,6 +184,7 @@ impl ExportVerifier {
             META_TABLE if key == super::tables::OWNERSHIP_KEY.as_bytes() => {
                 self.ownership = crate::types::entry::decode(value)?
             }
+            META_TABLE if key == FORMAT_KEY.as_bytes() => self.rules = decode_format(value)?,
             ENTRIES_TABLE => self.admit_entry(text(key)?, value)?,
             ROWS_TABLE => return self.admit_row(key[..].try_into().map_err(|_| malformed())?, value),
             table => verify(table, key, value)?,
@@ -233,7 +238,8 @@ impl ExportVerifier {
             }
             stream.positions.start = ranges::skip(part.end, &stream.freed);
         }
-        let needed = if row.overlaps(&stream.freed) {
+        // A plain row may be compressed now, as one from a backup point.
+        let needed = if row.overlaps(&stream.freed) || !is_compressed_row(value) {
             Needed::Rows(id, row.without(&stream.freed))
         } else {
             Needed::All
@@ -257,7 +263,7 @@ impl ExportVerifier {
 /// What an import stores of a record.
 pub(super) enum Needed {
     All,
-    /// Only these parts of a row, of the stream with this id.
+    /// These parts of a row, of the stream with this id.
     Rows(u64, Vec<Row>),
 }
 

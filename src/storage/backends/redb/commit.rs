@@ -1,16 +1,19 @@
 //! Writes a memtable to the file as one transaction.
 
-use ::redb::{Database, Durability, Table, WriteTransaction};
+use ::redb::{Database, Durability, WriteTransaction};
+use weir_protocol::Feature;
 
 use super::memtable::Memtable;
+use super::row_writer::RowWriter;
 use super::store::OpenFile;
 use super::tables::{
     APPLIED_KEY, ENTRIES, EXPIRY, FORKS, FORMAT_KEY, GARBAGE, META, NEXT_ID_KEY, OUTBOX, OWNERSHIP_KEY, PRODUCERS,
-    ROWS, STREAMS, encode_entry, encode_format, encode_record, encode_reference, row_head, row_key,
+    STREAMS, encode_entry, encode_format, encode_record, encode_reference,
 };
-use super::{fault, freed};
+use super::{fault, freed, uncompressed};
 use crate::types::error::StorageError;
-use crate::types::row::{Packer, Row};
+use crate::types::row::Packer;
+use crate::types::version::RulesVersion;
 
 /// How durable a commit is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,13 +40,22 @@ pub(super) fn begin(database: &Database, end: End) -> Result<WriteTransaction, S
     Ok(transaction)
 }
 
-pub(super) fn commit(file: &OpenFile, memtable: &Memtable, end: End) -> Result<(), StorageError> {
+/// `rules` are those of the file before the commit.
+pub(super) fn commit(file: &OpenFile, memtable: &Memtable, rules: RulesVersion, end: End) -> Result<(), StorageError> {
     let transaction = begin(&file.database, end)?;
-    write(&transaction, memtable)?;
+    let new_rules = memtable.rules.unwrap_or(rules);
+    if new_rules.has(Feature::CompressedRows) && !rules.has(Feature::CompressedRows) {
+        uncompressed::begin(&transaction)?;
+    }
+    write(&transaction, memtable, new_rules)?;
     file.commit(transaction)
 }
 
-pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Result<(), StorageError> {
+pub(super) fn write(
+    transaction: &WriteTransaction,
+    memtable: &Memtable,
+    rules: RulesVersion,
+) -> Result<(), StorageError> {
     if !memtable.streams.is_empty() {
         let mut streams = transaction.open_table(STREAMS).map_err(fault)?;
         for (name, record) in page_filling(memtable.streams.iter()) {
@@ -57,15 +69,15 @@ pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Resu
         }
     }
     if !memtable.rows.is_empty() {
-        let mut table = transaction.open_table(ROWS).map_err(fault)?;
+        let mut writer = RowWriter::open(transaction, rules)?;
         let mut packer = Packer::default();
         for (id, rows) in page_filling(memtable.rows.iter()) {
             for row in rows.values() {
                 packer.add(row.start, row.continues, row.lengths.iter(), &row.payload);
                 // Packing copies the payload. Writing each row at once keeps that copy small, and in the CPU's cache.
-                insert_rows(&mut table, *id, &packer.take_full())?;
+                writer.insert(*id, &packer.take_full())?;
             }
-            insert_rows(&mut table, *id, &packer.finish())?;
+            writer.insert(*id, &packer.finish())?;
         }
     }
     if !memtable.producers.is_empty() {
@@ -105,6 +117,9 @@ pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Resu
             };
         }
     }
+    if !memtable.freed.is_empty() || !memtable.recalled.is_empty() {
+        freed::write(transaction, memtable, rules)?;
+    }
     write_index(transaction, memtable)
 }
 
@@ -143,9 +158,6 @@ fn write_index(transaction: &WriteTransaction, memtable: &Memtable) -> Result<()
             };
         }
     }
-    if !memtable.freed.is_empty() || !memtable.recalled.is_empty() {
-        freed::write(transaction, memtable)?;
-    }
     if !memtable.discarded.is_empty() {
         let mut garbage = transaction.open_table(GARBAGE).map_err(fault)?;
         for id in &memtable.discarded {
@@ -169,21 +181,6 @@ fn write_index(transaction: &WriteTransaction, memtable: &Memtable) -> Result<()
         if let Some(applied) = &memtable.applied {
             meta.insert(APPLIED_KEY, applied.as_ref()).map_err(fault)?;
         }
-    }
-    Ok(())
-}
-
-/// Writes rows of a stream.
-pub(super) fn write_rows(transaction: &WriteTransaction, id: u64, rows: &[Row]) -> Result<(), StorageError> {
-    let mut table = transaction.open_table(ROWS).map_err(fault)?;
-    insert_rows(&mut table, id, rows)
-}
-
-pub(super) fn insert_rows(table: &mut Table<'_, &[u8; 16], &[u8]>, id: u64, rows: &[Row]) -> Result<(), StorageError> {
-    for row in rows {
-        let key = row_key(id, row.start);
-        let value = [&row_head(&key, row), &row.payload[..]].concat();
-        table.insert(&key, value.as_slice()).map_err(fault)?;
     }
     Ok(())
 }

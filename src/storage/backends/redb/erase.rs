@@ -76,7 +76,7 @@ impl File {
     /// Writes a memtable that was committed to the file to the copy as well. A failure aborts only the copy.
     pub(super) fn write_to_mirror(&mut self, memtable: &Memtable) {
         let written = match self.mirror.upgrade() {
-            Some(mirror) => commit::commit(&mirror.open, memtable, End::Lazy),
+            Some(mirror) => commit::commit(&mirror.open, memtable, self.rules, End::Lazy),
             None => return,
         };
         if let Err(error) = written {
@@ -111,7 +111,7 @@ impl RedbStorage {
         Ok(())
     }
 
-    /// Begins the copy once the file has no dead rows left.
+    /// Begins the copy once the file has no dead rows left, and none to compress.
     fn begin_copy(&self) -> Result<Phase, StorageError> {
         self.maintain()?;
         let mut file = self.store.lock_file()?;
@@ -122,7 +122,7 @@ impl RedbStorage {
         if self.store.space()?.headroom() != Headroom::Plenty {
             return Err(StorageError::Full);
         }
-        if open.control.read(|| maintain::has_dead_rows(&open))? {
+        if open.control.read(|| maintain::has_jobs(&open))? {
             return Ok(Phase::Collecting);
         }
         let temporary = TemporaryFile {

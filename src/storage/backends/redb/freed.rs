@@ -9,13 +9,14 @@ use ::redb::{
     ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata as _, Table, TableError, WriteTransaction,
 };
 
-use super::commit::insert_rows;
 use super::fault;
 use super::maintain::{Budget, Job};
 use super::memtable::Memtable;
-use super::tables::{FREED, ROWS, decode_row, row_key, row_start, row_stream};
+use super::row_writer::RowWriter;
+use super::tables::{FREED, decode_row, row_key, row_start, row_stream};
 use crate::types::error::StorageError;
 use crate::types::ranges;
+use crate::types::version::RulesVersion;
 
 /// Cutting a row writes a new one before the old one's space is free. It counts as this many removals, which keeps a step
 /// small enough for a nearly full disk.
@@ -96,12 +97,16 @@ pub(super) fn last_start(
 }
 
 /// Writes a memtable's freed ranges, and then its recalled rows.
-pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Result<(), StorageError> {
+pub(super) fn write(
+    transaction: &WriteTransaction,
+    memtable: &Memtable,
+    rules: RulesVersion,
+) -> Result<(), StorageError> {
     let mut freed = transaction.open_table(FREED).map_err(fault)?;
     for ((id, end), start) in &memtable.freed {
         add(&mut freed, *id, *start..*end)?;
     }
-    let mut rows = transaction.open_table(ROWS).map_err(fault)?;
+    let mut rows = RowWriter::open(transaction, rules)?;
     for (id, row) in memtable.recalled.iter() {
         // Freed rows at these positions may still be in the file, cut differently. Their range must not remove the new row.
         let positions = row.start..row.end();
@@ -115,10 +120,10 @@ pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Resu
                 }
             }
         }
-        for key in keys(&rows, id, &positions)? {
+        for key in keys(&rows.table, id, &positions)? {
             cut(&mut rows, &key, positions.clone())?;
         }
-        insert_rows(&mut rows, id, std::slice::from_ref(row))?;
+        rows.insert(id, std::slice::from_ref(row))?;
     }
     Ok(())
 }
@@ -145,16 +150,16 @@ pub(super) fn keys(
 
 /// Removes the rows of a freed range until the budget is spent. Returns whether none are left.
 pub(super) fn collect(
-    rows: &mut Table<'_, &[u8; 16], &[u8]>,
+    rows: &mut RowWriter<'_>,
     id: u64,
     positions: Range<u64>,
     budget: &mut Budget,
 ) -> Result<bool, StorageError> {
-    let mut from = Bound::Included(row_key(id, last_start(rows, id, positions.start)?));
+    let mut from = Bound::Included(row_key(id, last_start(&rows.table, id, positions.start)?));
     let until = row_key(id, positions.end);
     while !budget.is_spent() {
         let keys = (from.as_ref(), Bound::Excluded(&until));
-        let next = rows.range::<&[u8; 16]>(keys).map_err(fault)?.next();
+        let next = rows.table.range::<&[u8; 16]>(keys).map_err(fault)?.next();
         let Some(key) = next.transpose().map_err(fault)?.map(|(key, _)| *key.value()) else {
             budget.count(ROWS_PER_CUT, 0);
             return Ok(true);
@@ -174,9 +179,9 @@ pub(super) fn remove(rows: &mut Table<'_, &[u8; 16], &[u8]>, key: &[u8; 16]) -> 
 }
 
 /// Replaces a row with its parts outside of `hole`. Returns how many bytes that saved.
-fn cut(rows: &mut Table<'_, &[u8; 16], &[u8]>, key: &[u8; 16], hole: Range<u64>) -> Result<u64, StorageError> {
+fn cut(rows: &mut RowWriter<'_>, key: &[u8; 16], hole: Range<u64>) -> Result<u64, StorageError> {
     let holes = std::slice::from_ref(&hole);
-    let value = rows.get(key).map_err(fault)?;
+    let value = rows.table.get(key).map_err(fault)?;
     let kept = match value.as_ref().map(|value| decode_row(key, value.value())) {
         Some(Ok(row)) if row.overlaps(holes) => row.without(holes),
         // A trim past a damaged row removes it. If the row ended after the range, the gap is reported and repaired instead.
@@ -184,7 +189,6 @@ fn cut(rows: &mut Table<'_, &[u8; 16], &[u8]>, key: &[u8; 16], hole: Range<u64>)
         _ => return Ok(0),
     };
     drop(value);
-    let removed = remove(rows, key)?;
-    insert_rows(rows, row_stream(key), &kept)?;
-    Ok(removed.saturating_sub(kept.iter().map(|row| row.payload.len() as u64).sum()))
+    let removed = remove(&mut rows.table, key)?;
+    Ok(removed.saturating_sub(rows.insert(row_stream(key), &kept)?))
 }

@@ -12,6 +12,7 @@ use super::export::by_text;
 use super::fault;
 use super::files::StoreFiles;
 use super::internals::backend;
+use super::row_writer::RowWriter;
 use super::store::OpenFile;
 use super::tables::{self, EXPIRY, FORKS, GARBAGE, OUTBOX, PRODUCERS, ROWS};
 use crate::contract::Import;
@@ -73,7 +74,9 @@ impl Import for RedbImport {
         while let Some(record) = chunk::take(&mut piece)? {
             match self.verifier.admit(&record)? {
                 Needed::All => insert(&transaction, record.table, &record.key, &record.value)?,
-                Needed::Rows(id, rows) => commit::write_rows(&transaction, id, &rows)?,
+                Needed::Rows(id, rows) => {
+                    RowWriter::open(&transaction, self.verifier.rules)?.insert(id, &rows)?;
+                }
             }
         }
         self.file.commit(transaction)

@@ -1,4 +1,4 @@
-//! Housekeeping in bounded steps: removes deleted and trimmed payload, and joins small rows into large ones.
+//! Housekeeping in bounded steps: removes deleted and trimmed payload, compresses old rows, and joins small rows into large ones.
 //!
 //! redb reads a row's page to remove the row, so a step is bounded by what it reads. A step that meets a damaged page is rolled
 //! back, and later steps leave out the job that met it.
@@ -8,16 +8,18 @@ use std::collections::BTreeSet;
 use ::redb::{ReadTransaction, ReadableTable as _, Table, WriteTransaction};
 
 use super::commit::{self, End};
-use super::fault;
 use super::freed::{self, Freed};
 use super::internals::backend::read_cost;
 use super::internals::containment::contain;
+use super::row_writer::RowWriter;
 use super::space::Headroom;
 use super::store::{File, OpenFile};
-use super::tables::{FREED, GARBAGE, PRODUCERS, ROWS, decode_row, row_key};
+use super::tables::{FREED, GARBAGE, PRODUCERS, UNCOMPRESSED, decode_row, is_compressed_row, row_key};
+use super::{fault, uncompressed};
 use crate::types::error::StorageError;
-use crate::types::limits::SMALL_ROW_BYTES;
+use crate::types::limits::{COMPRESSED_ROW_BYTES, SMALL_ROW_BYTES};
 use crate::types::row::Packer;
+use crate::types::version::RulesVersion;
 
 /// How many rows or producers one step removes.
 const REMOVED_PER_STEP: usize = 1000;
@@ -34,13 +36,15 @@ const COMPACTED_ROWS: usize = 4096;
 /// About how many bytes one step compacts.
 pub(super) const COMPACTED_BYTES: usize = 16 << 20;
 
-/// Dead data that is still in the file.
+/// Work that the file records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Job {
     /// The rows and producers of a removed stream.
     Stream { id: u64 },
     /// The rows of a freed range.
     Range { id: u64, start: u64, end: u64 },
+    /// The rows from this key on, which may date from before compression.
+    Uncompressed { from: [u8; 16] },
 }
 
 /// What a step may still do.
@@ -91,7 +95,9 @@ pub(super) fn maintain(open: &OpenFile, file: &mut File, headroom: Headroom) -> 
         return Ok((false, 0));
     }
     let compacts = headroom == Headroom::Plenty && !file.candidates.is_empty();
-    let jobs = contain(|| next_jobs(&open.begin_read()?, &file.damaged_jobs)).flatten()?;
+    let mut jobs = contain(|| next_jobs(&open.begin_read()?, &file.damaged_jobs)).flatten()?;
+    // Compression writes new rows before the old ones' space is free.
+    jobs.retain(|job| headroom == Headroom::Plenty || !matches!(job, Job::Uncompressed { .. }));
     if jobs.is_empty() && !compacts {
         return Ok((false, 0));
     }
@@ -101,7 +107,7 @@ pub(super) fn maintain(open: &OpenFile, file: &mut File, headroom: Headroom) -> 
         if budget.is_spent() {
             break;
         }
-        match run(&transaction, job, &mut budget) {
+        match run(&transaction, file.rules, job, &mut budget) {
             Err(error) if open.control.survives(&error) => {
                 open.control.record_error(&error);
                 file.damaged_jobs.insert(job);
@@ -118,7 +124,7 @@ pub(super) fn maintain(open: &OpenFile, file: &mut File, headroom: Headroom) -> 
         let Some(id) = file.candidates.take() else {
             break;
         };
-        let mut rows = transaction.open_table(ROWS).map_err(fault)?;
+        let mut rows = RowWriter::open(&transaction, file.rules)?;
         compacted_bytes += contain(|| compact(&mut rows, id)).flatten()?;
     }
     let has_more_work = budget.is_spent() || !file.candidates.is_empty();
@@ -130,8 +136,8 @@ pub(super) fn maintain(open: &OpenFile, file: &mut File, headroom: Headroom) -> 
     Ok((more, budget.freed_bytes))
 }
 
-/// Whether the file has rows of removed streams, or of freed ranges.
-pub(super) fn has_dead_rows(open: &OpenFile) -> Result<bool, StorageError> {
+/// Whether the file has rows of removed streams, or of freed ranges, or rows to compress.
+pub(super) fn has_jobs(open: &OpenFile) -> Result<bool, StorageError> {
     Ok(!next_jobs(&open.begin_read()?, &BTreeSet::new())?.is_empty())
 }
 
@@ -144,19 +150,20 @@ fn next_jobs(transaction: &ReadTransaction, damaged: &BTreeSet<Job>) -> Result<V
     });
     let freed = Freed::open(transaction)?;
     let jobs = streams.chain(freed.jobs()?);
+    let jobs = jobs.chain(uncompressed::first(transaction)?.map(|from| Ok(Job::Uncompressed { from })));
     let jobs = jobs.filter(|job| !job.as_ref().is_ok_and(|job| damaged.contains(job)));
     jobs.take(REMOVED_PER_STEP).collect()
 }
 
 /// Works on a job until it is done or the budget is spent. After an error, the transaction must be dropped.
-fn run(transaction: &WriteTransaction, job: Job, budget: &mut Budget) -> Result<(), StorageError> {
-    let mut rows = transaction.open_table(ROWS).map_err(fault)?;
+fn run(transaction: &WriteTransaction, rules: RulesVersion, job: Job, budget: &mut Budget) -> Result<(), StorageError> {
+    let mut rows = RowWriter::open(transaction, rules)?;
     match job {
         Job::Stream { id } => {
             let mut producers = transaction.open_table(PRODUCERS).map_err(fault)?;
             let mut garbage = transaction.open_table(GARBAGE).map_err(fault)?;
             contain(|| {
-                if remove_rows(&mut rows, id, budget)? && remove_producers(&mut producers, id, budget)? {
+                if remove_rows(&mut rows.table, id, budget)? && remove_producers(&mut producers, id, budget)? {
                     garbage.remove(id).map_err(fault)?;
                     // A stream that had nothing left counts as well, so that a step stays bounded.
                     budget.count(1, 0);
@@ -170,6 +177,16 @@ fn run(transaction: &WriteTransaction, job: Job, budget: &mut Budget) -> Result<
                 if freed::collect(&mut rows, id, start..end, budget)? {
                     freed.remove((id, end)).map_err(fault)?;
                 }
+                Ok(())
+            })?
+        }
+        Job::Uncompressed { from } => {
+            let mut first = transaction.open_table(UNCOMPRESSED).map_err(fault)?;
+            contain(|| {
+                match uncompressed::compress(&mut rows, from, budget)? {
+                    Some(next) => first.insert((), &next).map_err(fault)?,
+                    None => first.remove(()).map_err(fault)?,
+                };
                 Ok(())
             })?
         }
@@ -214,42 +231,37 @@ fn remove_producers(
     Ok(false)
 }
 
-/// Joins the small rows at the end of a stream, up to half of a step's bytes. Returns their size.
-fn compact(rows: &mut Table<'_, &[u8; 16], &[u8]>, id: u64) -> Result<usize, StorageError> {
+/// Joins the small rows at the end of a stream, up to half of a step's bytes. Returns their plain size.
+fn compact(rows: &mut RowWriter<'_>, id: u64) -> Result<usize, StorageError> {
     let first = row_key(id, 0);
     let last = row_key(id, u64::MAX);
-    let mut old = Vec::new();
+    let mut small = Vec::new();
     let mut bytes = 0;
+    let newest = rows.table.range::<&[u8; 16]>(&first..=&last).map_err(fault)?.rev();
+    for entry in newest.take(COMPACTED_ROWS) {
+        let (key, value) = entry.map_err(fault)?;
+        if value.value().len() >= SMALL_ROW_BYTES || bytes >= COMPACTED_BYTES / 2 {
+            break;
+        }
+        let row = decode_row(key.value(), value.value())?;
+        if is_compressed_row(value.value()) && row.payload.len() >= COMPRESSED_ROW_BYTES / 2 {
+            break;
+        }
+        let row = row.slice(row.start..row.end());
+        bytes += row.memory_bytes() as usize;
+        small.push(row);
+    }
     let mut packer = Packer::default();
-    {
-        let mut small = Vec::new();
-        for entry in rows
-            .range::<&[u8; 16]>(&first..=&last)
-            .map_err(fault)?
-            .rev()
-            .take(COMPACTED_ROWS)
-        {
-            let (key, value) = entry.map_err(fault)?;
-            if value.value().len() >= SMALL_ROW_BYTES || bytes >= COMPACTED_BYTES / 2 {
-                break;
-            }
-            bytes += value.value().len();
-            small.push((*key.value(), value));
-        }
-        for (key, value) in small.iter().rev() {
-            let row = decode_row(key, value.value())?;
-            let payload = row.payload.take(0..row.payload.len());
-            packer.add(row.start, row.continues, row.lengths.iter().copied(), &payload);
-            old.push(*key);
-        }
+    for row in small.iter().rev() {
+        packer.add(row.start, row.continues, row.lengths.iter(), &row.payload);
     }
     let packed = packer.finish();
-    if packed.len() >= old.len() {
+    if packed.len() >= small.len() {
         return Ok(bytes);
     }
-    for key in &old {
-        rows.remove(key).map_err(fault)?;
+    for row in &small {
+        rows.table.remove(&row_key(id, row.start)).map_err(fault)?;
     }
-    commit::insert_rows(rows, id, &packed)?;
+    rows.insert(id, &packed)?;
     Ok(bytes)
 }

@@ -10,6 +10,7 @@
 //! | `memtable`, `merged_view` | applied changes that are not in the file yet, and reads through them |
 //! | `early_rows` | which rows leave a full memtable before the next checkpoint |
 //! | `commit` | writing a memtable as one transaction |
+//! | `row_writer`, `uncompressed` | compressing rows as they are written; compressing those of earlier releases |
 //! | `tables`, `view` | the file's tables and values; reading them |
 //! | `maintain`, `compaction_candidates` | removing garbage, joining small rows |
 //! | `freed` | trimmed or tiered ranges whose rows are still in the file |
@@ -45,12 +46,14 @@ mod memtable;
 mod merged_view;
 mod patch;
 mod replica;
+mod row_writer;
 mod shrink;
 mod space;
 mod store;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod uncompressed;
 mod view;
 
 use std::path::{Path, PathBuf};

@@ -86,10 +86,13 @@ impl Replication for RedbStorage {
                 ControlFlow::Continue(())
             })
         })?;
-        let file_bytes = shrink::copy_bytes(payload_bytes + other_bytes);
+        // The records do not say how well their payload is compressed, but no part takes more than the whole store.
+        let store_bytes = self.store.open().control.disk_bytes()? + self.store.memtable_bytes();
+        let plain_bytes = payload_bytes + other_bytes;
         Ok(Size {
             payload_bytes,
-            file_bytes,
+            plain_bytes,
+            file_bytes: shrink::copy_bytes(plain_bytes.min(store_bytes)),
         })
     }
 

@@ -128,6 +128,8 @@ pub(super) struct Writer {
 pub(super) struct File {
     /// The read transaction that all reads and batches share until the file changes.
     view: OnceLock<Arc<FileView>>,
+    /// The version of the rules in the file, which may be behind that of the memtables.
+    pub(super) rules: RulesVersion,
     pub(super) candidates: CompactionCandidates,
     /// The jobs of `maintain` that need a damaged page. Their data stays until a copy replaces the file.
     pub(super) damaged_jobs: BTreeSet<Job>,
@@ -219,7 +221,10 @@ impl Store {
                 is_over_budget: false,
                 trackers: Vec::new(),
             }),
-            file: RwLock::default(),
+            file: RwLock::new(File {
+                rules,
+                ..File::default()
+            }),
             cached_reads: CachedReads::default(),
             layers: Mutex::default(),
             ownership: RwLock::default(),
@@ -591,8 +596,9 @@ impl Store {
         let Some(ImmutableMemtable { memtable, end }) = self.layers().immutable.clone() else {
             return Ok(());
         };
-        commit::commit(&self.open(), &memtable, end).map_err(latched)?;
+        commit::commit(&self.open(), &memtable, file.rules, end).map_err(latched)?;
         file.write_to_mirror(&memtable);
+        file.rules = memtable.rules.unwrap_or(file.rules);
         file.candidates.record(&memtable);
         let written = memtable.payload_bytes();
         let left = |reusable: u64| Some(reusable.saturating_sub(written));

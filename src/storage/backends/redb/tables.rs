@@ -11,23 +11,27 @@
 //! | `entries` | text, see `entry` | checksum, what is kept for subscriptions, retention and the cold tier |
 //! | `garbage` | id of a removed stream whose rows and producers are still there | |
 //! | `freed` | stream id, end of a trimmed or tiered range whose rows are still there | start of the range |
+//! | `uncompressed` | | key of the first row that may date from before compression |
 //! | `meta` | `format`, `next_id`, `ownership`, `applied` | |
 //!
 //! A row's value is
 //!
 //! ```text
 //! crc32c (4, little-endian) | flags (1) | count (varint) | count x length (varint) | payload
+//! crc32c (4, little-endian) | 2 (1)     | zstd frame of flags, count, lengths and payload
 //! ```
 //!
 //! The checksum also covers the key, so a value under a wrong key is detected as damage. Flag 1: the row begins inside a
-//! message.
+//! message. The checksum is that of the stored bytes, so no damaged frame is decompressed.
 
 use ::redb::{TableDefinition, WriteTransaction};
 use bytes::{Buf, BufMut, Bytes};
 use weir_mutant::Mutant;
 
 use super::fault;
+use crate::types::compression::{Compressor, decompress};
 use crate::types::error::StorageError;
+use crate::types::limits::MAX_ROW_BYTES;
 use crate::types::record::StreamRecord;
 use crate::types::reference::Reference;
 use crate::types::row::{PayloadRef, Row, RowHead, RowRef};
@@ -44,7 +48,12 @@ pub(super) const ENTRIES: TableDefinition<'_, &str, &[u8]> = TableDefinition::ne
 pub(super) const GARBAGE: TableDefinition<'_, u64, ()> = TableDefinition::new("garbage");
 /// Created on first use, and never exported.
 pub(super) const FREED: TableDefinition<'_, (u64, u64), u64> = TableDefinition::new("freed");
+/// It has an entry only while there are such rows, and is never exported.
+pub(super) const UNCOMPRESSED: TableDefinition<'_, (), &[u8; 16]> = TableDefinition::new("uncompressed");
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
+
+/// Stands in place of a row's flags.
+const COMPRESSED: u8 = 2;
 
 /// Prefix of the value under [`FORMAT_KEY`]. The version of the rules follows, which is also that of the layout.
 const FORMAT: &str = "weir-storage ";
@@ -96,28 +105,56 @@ pub(super) fn row_start(key: &[u8; 16]) -> u64 {
     u64::from_be_bytes(start)
 }
 
-/// The part of a row's value before the payload.
-pub(super) fn row_head(key: &[u8; 16], row: &Row) -> Vec<u8> {
-    let mut head = Vec::with_capacity(16 + row.lengths.len() * 2);
-    head.put_u32_le(0);
-    row.encode_head(&mut head);
-    let sum = extend_checksum(crc32c::crc32c_append(crc32c::crc32c(key), &head[4..]), &row.payload);
-    head[..4].copy_from_slice(&sum.to_le_bytes());
-    head
+/// A row's value, without compression.
+pub(super) fn encode_row(key: &[u8; 16], row: &Row) -> Vec<u8> {
+    let mut value = Vec::with_capacity(16 + row.memory_bytes() as usize);
+    value.put_u32_le(0);
+    row.encode_head(&mut value);
+    value.put_slice(&row.payload);
+    with_checksum(key, value)
+}
+
+/// The compressed form of a row's value. `None` unless that has half the size, as redb's page runs are powers of two.
+pub(super) fn compress_row(key: &[u8; 16], plain: &[u8], compressor: &mut Compressor) -> Option<Vec<u8>> {
+    let frame = compressor.compress(plain.get(4..)?)?;
+    (frame.len() <= plain.len() / 2).then(|| with_checksum(key, [&[0, 0, 0, 0, COMPRESSED], &frame[..]].concat()))
+}
+
+pub(super) fn is_compressed_row(value: &[u8]) -> bool {
+    value.get(4) == Some(&COMPRESSED)
+}
+
+/// Fills in the first four bytes.
+fn with_checksum(key: &[u8; 16], mut value: Vec<u8>) -> Vec<u8> {
+    let sum = extend_checksum(crc32c::crc32c(key), &value[4..]);
+    value[..4].copy_from_slice(&sum.to_le_bytes());
+    value
 }
 
 /// # Errors
 /// [`StorageError::Damaged`] unless the value is one that was written under this key.
 pub(super) fn decode_row<'a>(key: &[u8; 16], value: &'a [u8]) -> Result<RowRef<'a>, StorageError> {
-    let damaged = || StorageError::Damaged(format!("the row at position {} of a stream", row_start(key)));
-    let body = verified_body(key, value).ok_or_else(damaged)?;
-    let head = RowHead::decode(body).ok_or_else(damaged)?;
+    let decoded = verified_body(key, value).and_then(decode_row_body);
+    let (head, payload) =
+        decoded.ok_or_else(|| StorageError::Damaged(format!("the row at position {} of a stream", row_start(key))))?;
     Ok(RowRef {
         start: row_start(key),
         continues: head.continues,
         lengths: head.lengths,
-        payload: PayloadRef::Borrowed(&body[head.bytes..]),
+        payload,
     })
+}
+
+fn decode_row_body(body: &[u8]) -> Option<(RowHead, PayloadRef<'_>)> {
+    if let [COMPRESSED, frame @ ..] = body {
+        let plain = decompress(frame, MAX_ROW_BYTES as u64)?;
+        let head = RowHead::decode(&plain)?;
+        let payload = PayloadRef::Decompressed(plain.slice(head.bytes..));
+        return Some((head, payload));
+    }
+    let head = RowHead::decode(body)?;
+    let payload = PayloadRef::Borrowed(&body[head.bytes..]);
+    Some((head, payload))
 }
 
 /// A record with its checksum.
@@ -192,6 +229,36 @@ fn verified_body<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn compressed(key: &[u8; 16], payload_bytes: usize) -> Vec<u8> {
+        let row = Row {
+            start: row_start(key),
+            continues: true,
+            lengths: [7].into_iter().collect(),
+            payload: vec![b'a'; payload_bytes].into(),
+        };
+        compress_row(key, &encode_row(key, &row), &mut Compressor::default()).unwrap()
+    }
+
+    #[test]
+    fn every_damaged_bit_of_a_compressed_row_is_found() {
+        let key = row_key(1, 5);
+        let value = compressed(&key, 1000);
+        let row = decode_row(&key, &value).unwrap();
+        assert_eq!((row.continues, &row.lengths[..], row.end()), (true, &[7][..], 1005));
+        assert!(decode_row(&row_key(1, 6), &value).is_err());
+        for bit in 0..8 * value.len() {
+            let mut damaged = value.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(decode_row(&key, &damaged).is_err(), "bit {bit}");
+        }
+    }
+
+    #[test]
+    fn frame_that_exceeds_a_row_is_not_decompressed() {
+        let key = row_key(1, 0);
+        assert!(decode_row(&key, &compressed(&key, MAX_ROW_BYTES)).is_err());
+    }
 
     #[test]
     fn extend_checksum_matches_crc32c() {

@@ -8,7 +8,7 @@ use super::super::chunk::{Record, malformed, put_row};
 use super::super::tables::{decode_row, row_stream};
 use crate::features::tier::{Block, Extent, Salvage};
 use crate::types::error::StorageError;
-use crate::types::row::Row;
+use crate::types::row::{PayloadRef, Row};
 
 /// A row of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +27,10 @@ impl Piece {
                 start: row.start,
                 continues: row.continues,
                 lengths: row.lengths.iter().copied().collect(),
-                payload: record.value.slice_ref(row.payload.as_slice()),
+                payload: match row.payload {
+                    PayloadRef::Decompressed(payload) => payload,
+                    stored => record.value.slice_ref(stored.as_slice()),
+                },
             },
         })
     }

@@ -1,0 +1,81 @@
+//! Writes rows to the file, compressed where that pays. Everything above the table sees only their plain bytes.
+
+use ::redb::{Table, WriteTransaction};
+use weir_protocol::Feature;
+
+use super::fault;
+use super::tables::{ROWS, compress_row, encode_row, row_key};
+use crate::types::compression::Compressor;
+use crate::types::error::StorageError;
+use crate::types::limits::COMPRESSED_ROW_BYTES;
+use crate::types::row::Row;
+use crate::types::version::RulesVersion;
+
+/// A shorter row hardly ever loses half of its size.
+const MIN_COMPRESSED_BYTES: usize = 256;
+
+type Key = [u8; 16];
+
+/// A row as the table has it.
+pub(super) type Stored = (Key, Vec<u8>);
+
+/// The table `rows` of a write transaction.
+pub(super) struct RowWriter<'a> {
+    pub(super) table: Table<'a, &'static Key, &'static [u8]>,
+    /// `None` while the last release may still have to open the store.
+    compressor: Option<Compressor>,
+}
+
+impl<'a> RowWriter<'a> {
+    pub(super) fn open(transaction: &'a WriteTransaction, rules: RulesVersion) -> Result<Self, StorageError> {
+        Ok(Self {
+            table: transaction.open_table(ROWS).map_err(fault)?,
+            compressor: rules.has(Feature::CompressedRows).then(Compressor::default),
+        })
+    }
+
+    /// Writes rows of a stream. Returns their stored size.
+    pub(super) fn insert(&mut self, id: u64, rows: &[Row]) -> Result<u64, StorageError> {
+        let mut bytes = 0;
+        for row in rows {
+            let stored = self.compress(id, row).unwrap_or_else(|| vec![plain(id, row)]);
+            bytes += self.insert_stored(&stored)?;
+        }
+        Ok(bytes)
+    }
+
+    /// Returns the size of the values.
+    pub(super) fn insert_stored(&mut self, stored: &[Stored]) -> Result<u64, StorageError> {
+        for (key, value) in stored {
+            self.table.insert(key, value.as_slice()).map_err(fault)?;
+        }
+        Ok(stored.iter().map(|(_, value)| value.len() as u64).sum())
+    }
+
+    /// Cuts a row into equal parts, and compresses each. `None` if the first does not compress: the row then stays whole, so that
+    /// such data costs one short attempt and no further rows.
+    pub(super) fn compress(&mut self, id: u64, row: &Row) -> Option<Vec<Stored>> {
+        let compressor = self.compressor.as_mut()?;
+        let bytes = row.payload.len();
+        if bytes < MIN_COMPRESSED_BYTES {
+            return None;
+        }
+        let part_bytes = bytes.div_ceil(bytes.div_ceil(COMPRESSED_ROW_BYTES));
+        let whole = row.as_ref();
+        let mut parts = Vec::new();
+        for start in (row.start..row.end()).step_by(part_bytes) {
+            let (key, value) = plain(id, &whole.slice(start..row.end().min(start + part_bytes as u64)));
+            let compressed = compress_row(&key, &value, compressor);
+            if compressed.is_none() && parts.is_empty() {
+                return None;
+            }
+            parts.push((key, compressed.unwrap_or(value)));
+        }
+        Some(parts)
+    }
+}
+
+fn plain(id: u64, row: &Row) -> Stored {
+    let key = row_key(id, row.start);
+    (key, encode_row(&key, row))
+}

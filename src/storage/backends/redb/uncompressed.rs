@@ -1,0 +1,69 @@
+//! Compresses the rows that a store had before it switched to rules with compression. Each replica does that at its own pace.
+
+use std::ops::Bound;
+
+use ::redb::{ReadTransaction, ReadableTable as _, ReadableTableMetadata as _, TableError, WriteTransaction};
+
+use super::fault;
+use super::maintain::Budget;
+use super::row_writer::RowWriter;
+use super::tables::{ROWS, UNCOMPRESSED, decode_row, is_compressed_row, row_key, row_start, row_stream};
+use crate::types::error::StorageError;
+
+type Key = [u8; 16];
+
+/// Compressing this much counts as one removal, which bounds a step's CPU time if the rows are in the cache.
+const BYTES_PER_REMOVAL: usize = 4096;
+
+/// Marks all rows as uncompressed.
+pub(super) fn begin(transaction: &WriteTransaction) -> Result<(), StorageError> {
+    if !transaction.open_table(ROWS).map_err(fault)?.is_empty().map_err(fault)? {
+        let mut table = transaction.open_table(UNCOMPRESSED).map_err(fault)?;
+        table.insert((), &row_key(0, 0)).map_err(fault)?;
+    }
+    Ok(())
+}
+
+/// The key from which rows may be uncompressed.
+pub(super) fn first(transaction: &ReadTransaction) -> Result<Option<Key>, StorageError> {
+    match transaction.open_table(UNCOMPRESSED) {
+        Ok(table) => Ok(table.get(()).map_err(fault)?.map(|key| *key.value())),
+        Err(TableError::TableDoesNotExist(_)) => Ok(None),
+        Err(error) => Err(fault(error)),
+    }
+}
+
+/// Compresses rows from a key on, until the budget is spent. Returns the key to go on from, if any is left.
+pub(super) fn compress(
+    rows: &mut RowWriter<'_>,
+    mut from: Key,
+    budget: &mut Budget,
+) -> Result<Option<Key>, StorageError> {
+    while !budget.is_spent() {
+        let keys = (Bound::Included(&from), Bound::Unbounded);
+        let next = rows.table.range::<&Key>(keys).map_err(fault)?.next();
+        let Some((entry_key, value)) = next.transpose().map_err(fault)? else {
+            return Ok(None);
+        };
+        let key = *entry_key.value();
+        let bytes = value.value().len();
+        // A damaged row is left to reads and scrubs, which have it repaired.
+        let row = (!is_compressed_row(value.value())).then(|| decode_row(&key, value.value()).ok());
+        let row = row.flatten().map(|row| row.slice(row.start..row.end()));
+        drop((entry_key, value));
+        let id = row_stream(&key);
+        // The first part replaces the row, whose key it has.
+        let stored_bytes = match row.and_then(|row| rows.compress(id, &row)) {
+            Some(parts) => rows.insert_stored(&parts)?,
+            None => bytes as u64,
+        };
+        budget.count(
+            1 + bytes / BYTES_PER_REMOVAL,
+            (bytes as u64).saturating_sub(stored_bytes),
+        );
+        // A damaged key can be out of order, and must not move the search back.
+        let last = key.max(from);
+        from = row_key(row_stream(&last), row_start(&last).saturating_add(1));
+    }
+    Ok(Some(from))
+}
