@@ -254,9 +254,10 @@ await describe("events", () => {
     test(`a model of ${events.length} events that has ended before its writer timeout is complete, but not stored`, async () => {
       for (let writerTimeoutSeconds = 2; ; writerTimeoutSeconds *= 2) {
         const [{ client, cut, mend }, name, finished] = [breakable({ retryForMs: 600_000 }), newName(), withResolvers()]
-        await client.replies.begin(name, model(cut, ...events), { writerTimeoutSeconds, onFinish: finished.resolve, onError() {} })
+        const begun = client.replies.begin(name, model(cut, ...events), { writerTimeoutSeconds, onFinish: finished.resolve, onError() {} })
+        // On a busy machine, the timeout may come before the claim, or before its response.
+        if (await begun.then(() => false, (error) => error.cause?.abandoned || Promise.reject(error))) continue
         await until(async () => (await weir.head(name)).closed)
-        // On a busy machine, the timeout may come before the claim.
         if ((await stored(name)).length === 0) continue
         mend()
         return assert.deepEqual(await finished.promise, { events, state: "complete", isStored: false })

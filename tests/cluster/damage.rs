@@ -17,6 +17,7 @@ use reqwest::blocking::Client;
 use weir_protocol::StreamName;
 use weir_storage::contract::Storage as _;
 use weir_storage::{Moment, RedbOptions, RedbStorage};
+use weir_test_kit::noise;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::process::{Process, program};
 use weir_test_kit::requests::http;
@@ -177,7 +178,7 @@ fn lost_store_is_not_served_from_purged_log() {
     for _ in 0..MAX_BIG_ROUNDS {
         let url = weir.stream_url("damage/big");
         for number in 0..BIG_MESSAGES {
-            let message = vec![b'a' + number as u8; BIG_BYTES];
+            let message = noise(&number.to_string(), BIG_BYTES).into_bytes();
             contents.extend_from_slice(&message);
             let appended = client.post(&url).header("content-type", "text/plain").body(message);
             assert_eq!(appended.send().unwrap().status(), 204);
