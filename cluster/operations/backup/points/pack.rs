@@ -19,6 +19,9 @@ use super::{PACKS, PARALLEL_REQUESTS, damaged, in_parallel, subfolder, unreadabl
 const MAX_GAP_BYTES: u64 = 16 << 10;
 const REQUEST_BYTES: u64 = 2 << 20;
 
+/// About the most payload that one round of requests decompresses.
+const MAX_PLAIN_BYTES: u64 = 64 << 20;
+
 /// A pack, as a point lists it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PackFile {
@@ -186,18 +189,7 @@ impl Packs {
         &self,
         frames: impl Iterator<Item = &'a Frame>,
     ) -> Result<Vec<Result<Vec<Piece>, BackupError>>, BackupError> {
-        let mut requests: Vec<(Span, Vec<&Frame>)> = Vec::new();
-        for frame in frames {
-            let is_full = requests.len() == PARALLEL_REQUESTS;
-            match requests.last_mut() {
-                Some((span, included)) if can_extend(span, &frame.span) => {
-                    span.bytes.end = frame.span.bytes.end;
-                    included.push(frame);
-                }
-                _ if is_full => break,
-                _ => requests.push((frame.span.clone(), vec![frame])),
-            }
-        }
+        let requests = next_requests(frames);
         let responses = in_parallel(&requests, |(span, _)| self.read(span));
         let mut results = Vec::new();
         for ((span, included), data) in requests.iter().zip(responses) {
@@ -228,6 +220,32 @@ impl Packs {
     }
 }
 
+/// The requests for some of the first `frames`, each with the frames that it includes.
+fn next_requests<'a>(frames: impl Iterator<Item = &'a Frame>) -> Vec<(Span, Vec<&'a Frame>)> {
+    let mut requests: Vec<(Span, Vec<&Frame>)> = Vec::new();
+    let mut plain_bytes = 0_u64;
+    for frame in frames {
+        if plain_bytes >= MAX_PLAIN_BYTES {
+            break;
+        }
+        let sizes = frame
+            .ranges
+            .iter()
+            .map(|(_, positions)| positions.end - positions.start);
+        plain_bytes = sizes.fold(plain_bytes, u64::saturating_add);
+        let is_full = requests.len() == PARALLEL_REQUESTS;
+        match requests.last_mut() {
+            Some((span, included)) if can_extend(span, &frame.span) => {
+                span.bytes.end = frame.span.bytes.end;
+                included.push(frame);
+            }
+            _ if is_full => break,
+            _ => requests.push((frame.span.clone(), vec![frame])),
+        }
+    }
+    requests
+}
+
 fn can_extend(span: &Span, next: &Span) -> bool {
     let end = span.bytes.end;
     span.pack == next.pack
@@ -251,4 +269,24 @@ fn pieces_of(frame: &Frame, data: &[u8]) -> Option<Vec<Piece>> {
         pieces.push(piece);
     }
     (ranges == frame.ranges).then_some(pieces)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn round_of_well_compressed_frames_is_limited_by_their_payload() {
+        let frames = Vec::from_iter((0..1000).map(|number| {
+            let mut ranges = StreamRanges::default();
+            ranges.push(1, number << 20..(number + 1) << 20);
+            let span = Span {
+                pack: 0,
+                bytes: number * 100..(number + 1) * 100,
+            };
+            Frame { span, group: 1, ranges }
+        }));
+        let requests = next_requests(frames.iter());
+        assert_eq!((requests.len(), requests[0].1.len()), (1, 64));
+    }
 }
