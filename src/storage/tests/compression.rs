@@ -5,9 +5,10 @@ use std::fs;
 use bytes::Bytes;
 use weir_protocol::ReadFrom;
 use weir_protocol::feature::OLDEST_SERVED_VERSION;
-use weir_storage::{RedbOptions, RedbStorage, RulesVersion};
+use weir_storage::{Dropped, RedbOptions, RedbStorage, RulesVersion, ScrubCursor};
 
 use crate::commands;
+use crate::erasure::erase;
 use crate::support::*;
 
 /// Events as an application writes them, of which no two are equal.
@@ -113,6 +114,37 @@ fn older_store_is_compressed_after_its_switch_and_keeps_its_hash() {
 }
 
 #[test]
+fn compression_of_an_older_store_goes_on_after_an_erasure() {
+    let messages = events(150_000);
+    let store = empty(last_release());
+    write(&store, &messages, 50_000);
+    store.apply(vec![commands::upgrade(RulesVersion::NEWEST)]);
+    store.apply(past_streams().collect());
+    let (_, rewritten_bytes) = erase(&store, Dropped::default(), || {});
+    let before = exported(&store).len();
+    assert!(
+        rewritten_bytes > 0 && before > plain_bytes(&messages) / 4,
+        "it does not wait for all rows"
+    );
+    store.maintain();
+    assert!(exported(&store).len() < plain_bytes(&messages) / 4);
+    assert!(store.texts("a") == messages);
+}
+
+#[test]
+fn scrub_counts_the_stored_bytes() {
+    let messages = events(60_000);
+    let store = empty(RulesVersion::NEWEST);
+    write(&store, &messages, 60_000);
+    let mut cursor = ScrubCursor::default();
+    let mut bytes = 0;
+    while !cursor.is_done() {
+        bytes += store.storage().scrub(&mut cursor, 1 << 20).unwrap().bytes;
+    }
+    assert!(bytes < plain_bytes(&messages) as u64 / 2, "{bytes}");
+}
+
+#[test]
 fn import_compresses_plain_rows_only_if_the_rules_allow_it() {
     let messages = events(6000);
     for is_switched in [false, true] {
@@ -183,7 +215,7 @@ fn damaged_frame_is_reported_and_patched_from_a_plain_replica() {
     fs::write(&path, file).unwrap();
     store.open();
     assert!(store.read("a", ReadFrom::Start, ALL).is_err());
-    let mut cursor = weir_storage::ScrubCursor::default();
+    let mut cursor = ScrubCursor::default();
     let mut ranges = Vec::new();
     while !cursor.is_done() {
         let step = store.storage().scrub(&mut cursor, 1 << 20).unwrap();

@@ -23,7 +23,7 @@ fn is_in_files(store: &Store, marker: &str) -> bool {
 }
 
 /// Returns the result and the rewritten bytes. `meanwhile` runs after each step.
-fn erase(store: &Store, erased: Dropped, mut meanwhile: impl FnMut()) -> (Dropped, u64) {
+pub(crate) fn erase(store: &Store, erased: Dropped, mut meanwhile: impl FnMut()) -> (Dropped, u64) {
     let mut erasure = Erasure::after(erased);
     loop {
         store.storage().erase(&mut erasure).unwrap();

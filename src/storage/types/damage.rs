@@ -159,7 +159,7 @@ impl StreamCursor {
                 next_intact = row.start;
                 return ControlFlow::Break(());
             }
-            *bytes += row.payload.len() as u64;
+            *bytes += row.payload.stored_bytes() as u64;
             *at = row.end();
             continue_if(*at < tail && *bytes < max_bytes)
         });

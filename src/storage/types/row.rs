@@ -87,7 +87,10 @@ pub(crate) enum PayloadRef<'a> {
     /// From a page of the store.
     Borrowed(&'a [u8]),
     /// A reader that shared them would hold the whole row, and count only its own part.
-    Decompressed(Bytes),
+    Decompressed {
+        bytes: Bytes,
+        frame_bytes: usize,
+    },
 }
 
 impl PayloadRef<'_> {
@@ -95,11 +98,19 @@ impl PayloadRef<'_> {
         self.as_slice().len()
     }
 
+    /// How much was read to get them.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        match self {
+            Self::Shared(_) | Self::Borrowed(_) => self.len(),
+            Self::Decompressed { frame_bytes, .. } => *frame_bytes,
+        }
+    }
+
     pub(crate) fn as_slice(&self) -> &[u8] {
         match self {
             Self::Shared(bytes) => bytes,
             Self::Borrowed(bytes) => bytes,
-            Self::Decompressed(bytes) => bytes,
+            Self::Decompressed { bytes, .. } => bytes,
         }
     }
 
@@ -107,7 +118,7 @@ impl PayloadRef<'_> {
     pub(crate) fn take(&self, range: Range<usize>) -> Bytes {
         match self {
             Self::Shared(bytes) => bytes.slice(range),
-            Self::Borrowed(_) | Self::Decompressed(_) => Bytes::copy_from_slice(&self.as_slice()[range]),
+            Self::Borrowed(_) | Self::Decompressed { .. } => Bytes::copy_from_slice(&self.as_slice()[range]),
         }
     }
 

@@ -15,7 +15,9 @@ use super::files::{self, StoreFiles};
 use super::memtable::Memtable;
 use super::space::Headroom;
 use super::store::{File, OpenFile};
-use super::tables::{self, ENTRIES, EXPIRY, FORKS, FREED, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS};
+use super::tables::{
+    self, ENTRIES, EXPIRY, FORKS, FREED, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, UNCOMPRESSED,
+};
 use super::{RedbOptions, RedbStorage, fault, maintain};
 use crate::contract::{Maintenance as _, Replication as _};
 use crate::types::erasure::{Erasure, Phase};
@@ -111,7 +113,7 @@ impl RedbStorage {
         Ok(())
     }
 
-    /// Begins the copy once the file has no dead rows left, and none to compress.
+    /// Begins the copy once the file has no dead rows left.
     fn begin_copy(&self) -> Result<Phase, StorageError> {
         self.maintain()?;
         let mut file = self.store.lock_file()?;
@@ -122,7 +124,7 @@ impl RedbStorage {
         if self.store.space()?.headroom() != Headroom::Plenty {
             return Err(StorageError::Full);
         }
-        if open.control.read(|| maintain::has_jobs(&open))? {
+        if open.control.read(|| maintain::has_dead_rows(&open))? {
             return Ok(Phase::Collecting);
         }
         let temporary = TemporaryFile {
@@ -190,6 +192,7 @@ impl CopyCursor {
                 7 => self.copy_table(EXPIRY, from, to)?,
                 8 => self.copy_table(OUTBOX, from, to)?,
                 9 => self.copy_table(ENTRIES, from, to)?,
+                10 => self.copy_table(UNCOMPRESSED, from, to)?,
                 _ => return Ok(true),
             }
         }

@@ -95,9 +95,9 @@ pub(super) fn maintain(open: &OpenFile, file: &mut File, headroom: Headroom) -> 
         return Ok((false, 0));
     }
     let compacts = headroom == Headroom::Plenty && !file.candidates.is_empty();
-    let mut jobs = contain(|| next_jobs(&open.begin_read()?, &file.damaged_jobs)).flatten()?;
     // Compression writes new rows before the old ones' space is free.
-    jobs.retain(|job| headroom == Headroom::Plenty || !matches!(job, Job::Uncompressed { .. }));
+    let compresses = headroom == Headroom::Plenty;
+    let jobs = contain(|| next_jobs(&open.begin_read()?, compresses, &file.damaged_jobs)).flatten()?;
     if jobs.is_empty() && !compacts {
         return Ok((false, 0));
     }
@@ -136,13 +136,17 @@ pub(super) fn maintain(open: &OpenFile, file: &mut File, headroom: Headroom) -> 
     Ok((more, budget.freed_bytes))
 }
 
-/// Whether the file has rows of removed streams, or of freed ranges, or rows to compress.
-pub(super) fn has_jobs(open: &OpenFile) -> Result<bool, StorageError> {
-    Ok(!next_jobs(&open.begin_read()?, &BTreeSet::new())?.is_empty())
+/// Whether the file has rows of removed streams, or of freed ranges.
+pub(super) fn has_dead_rows(open: &OpenFile) -> Result<bool, StorageError> {
+    Ok(!next_jobs(&open.begin_read()?, false, &BTreeSet::new())?.is_empty())
 }
 
 /// As many jobs as one step can finish, without the `damaged` ones.
-fn next_jobs(transaction: &ReadTransaction, damaged: &BTreeSet<Job>) -> Result<Vec<Job>, StorageError> {
+fn next_jobs(
+    transaction: &ReadTransaction,
+    compresses: bool,
+    damaged: &BTreeSet<Job>,
+) -> Result<Vec<Job>, StorageError> {
     let garbage = transaction.open_table(GARBAGE).map_err(fault)?;
     let streams = garbage.iter().map_err(fault)?.map(|entry| {
         let id = entry.map_err(fault)?.0.value();
@@ -150,7 +154,12 @@ fn next_jobs(transaction: &ReadTransaction, damaged: &BTreeSet<Job>) -> Result<V
     });
     let freed = Freed::open(transaction)?;
     let jobs = streams.chain(freed.jobs()?);
-    let jobs = jobs.chain(uncompressed::first(transaction)?.map(|from| Ok(Job::Uncompressed { from })));
+    let first_uncompressed = if compresses {
+        uncompressed::first(transaction)?
+    } else {
+        None
+    };
+    let jobs = jobs.chain(first_uncompressed.map(|from| Ok(Job::Uncompressed { from })));
     let jobs = jobs.filter(|job| !job.as_ref().is_ok_and(|job| damaged.contains(job)));
     jobs.take(REMOVED_PER_STEP).collect()
 }

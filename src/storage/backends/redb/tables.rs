@@ -149,7 +149,10 @@ fn decode_row_body(body: &[u8]) -> Option<(RowHead, PayloadRef<'_>)> {
     if let [COMPRESSED, frame @ ..] = body {
         let plain = decompress(frame, MAX_ROW_BYTES as u64)?;
         let head = RowHead::decode(&plain)?;
-        let payload = PayloadRef::Decompressed(plain.slice(head.bytes..));
+        let payload = PayloadRef::Decompressed {
+            bytes: plain.slice(head.bytes..),
+            frame_bytes: frame.len(),
+        };
         return Some((head, payload));
     }
     let head = RowHead::decode(body)?;

@@ -28,7 +28,7 @@ impl Piece {
                 continues: row.continues,
                 lengths: row.lengths.iter().copied().collect(),
                 payload: match row.payload {
-                    PayloadRef::Decompressed(payload) => payload,
+                    PayloadRef::Decompressed { bytes, .. } => bytes,
                     stored => record.value.slice_ref(stored.as_slice()),
                 },
             },
