@@ -9,6 +9,7 @@ import time
 from weir_kit import Failure, Process, wait_until
 
 import scaling
+from english import prose
 from figures import Figure, say
 from processes import Home, cpu_seconds, resident_bytes
 from servers import WeirCluster, WeirDev, data_bytes
@@ -48,7 +49,7 @@ def slow_readers(context: argparse.Namespace) -> Figure:
     with Home(context.directory) as home, WeirDev(context.weir, home).start() as server:
         request(server.port, "PUT", path, b"")
         for _ in range(length // step):
-            request(server.port, "POST", path, bytes(step))
+            request(server.port, "POST", path, prose(step))
         # After a restart, no memory that the appends left behind hides what the readers take.
         server.process.end()
         server.start()

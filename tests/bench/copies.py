@@ -2,6 +2,7 @@
 """Measures how fast a new node receives a copy of a store, on loopback and with delay."""
 
 import argparse
+import os
 import statistics
 import sys
 import time
@@ -12,9 +13,9 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
 from weir_kit import Links, Node, Process, free_addresses, wait_until
 
+from load import ROOT, Connection
 from options import parse
 from processes import Home
-from side_by_side import bench
 from weir_serve import WeirServe
 
 # The round trip in microseconds, and further flags.
@@ -25,6 +26,7 @@ LINES: dict[str, tuple[int, list[str]]] = {
 }
 MIB = 1 << 20
 STORE_MIB = 128
+STREAMS = 16
 TIMEOUT_S = 120
 POLL_S = 0.005
 FIRST, NEW = 0, 1
@@ -41,6 +43,13 @@ class Growing(WeirServe):
     def launch(self, process: Process) -> Process:
         self.links.attach(len(self.processes), process)
         return super().launch(process)
+
+    def fill(self) -> None:
+        """The data does not compress, so that the link carries all of it."""
+        connection = Connection(self.ports[FIRST])
+        for number in range(STORE_MIB):
+            method = "PUT" if number < STREAMS else "POST"
+            connection.ask(method, f"{ROOT}/s{number % STREAMS}", os.urandom(MIB), "application/octet-stream")
 
     def join(self) -> float:
         """Adds the second node, and returns the MiB per second that it receives after the first MiB."""
@@ -61,8 +70,7 @@ def measure(options: argparse.Namespace, line: str) -> float:
     flags = ["--groups=1", "--keep-log-bytes=4KiB", *flags]
     with Home(options.directory) as home, Growing(options.weir, home, flags, round_trip_us) as server, server.links:
         server.start()
-        fill = ["--streams", 16, "--stream-bytes", STORE_MIB * MIB // 16]
-        bench(options, "catch-up", server, *fill, "--duration", "1s", may_fail=True)
+        server.fill()
         speed: float = server.join()
         server.kill()
         return speed

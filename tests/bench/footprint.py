@@ -6,7 +6,6 @@ import base64
 import http.client
 import json
 import random
-import re
 import signal
 import socket
 import sys
@@ -15,7 +14,6 @@ import uuid
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from pydoc_data.topics import topics
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
@@ -24,12 +22,11 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 from weir_kit import Failure, Node, Process, free_addresses
 
 import peers
+from english import TOKENS
 from figures import say
 from options import positive, program
 from processes import Home
 
-# Python's manual, cut into words and parts of words.
-TOKENS = re.findall(r"\s*\S{1,6}", re.sub(r" +", " ", " ".join(topics.values())))
 REPLY_TOKENS = 501
 STREAMS_AT_ONCE = 300
 MESSAGES_PER_BATCH = 3

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 
+from english import prose
 from tenant import ROOT, Session, Tenant
 
 MAX_BODY = 16 << 20
@@ -233,6 +234,6 @@ def retry_at_once(tenant: Tenant, connections: int, seconds: float) -> Counter[i
     workers[0].ask("PUT", "busy")
 
     def append(worker: Greedy) -> None:
-        worker.ask("POST", "busy", b"x" * 256)
+        worker.ask("POST", "busy", prose(256))
 
     return in_threads(workers, append, seconds)

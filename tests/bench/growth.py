@@ -15,6 +15,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 from weir_kit import Failure, wait_until
 
 import peers
+from english import prose
 from figures import say
 from processes import Home, resident_bytes
 from servers import WeirDev
@@ -106,7 +107,7 @@ def deletes(server, size):
     client = Client(server)
     client.ask("PUT", "large")
     for _ in range(256):
-        client.ask("POST", "large", bytes(1 << 20))
+        client.ask("POST", "large", prose(1 << 20))
     server.process.kill()
     begun = time.monotonic()
     server.start()

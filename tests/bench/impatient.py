@@ -9,6 +9,7 @@ import time
 from collections import defaultdict
 from dataclasses import dataclass
 
+from english import prose
 from tenant import Tenant
 
 PATIENCE_S = 3
@@ -39,7 +40,7 @@ class Writers:
 
     def __init__(self, tenant: Tenant, count: int, body_bytes: int) -> None:
         heads = [tenant.head("POST", stream, {"Content-Length": body_bytes}) for stream in STREAMS]
-        requests = [memoryview(head + b"x" * body_bytes) for head in heads]
+        requests = [memoryview(head + prose(body_bytes)) for head in heads]
         self.writers = [Writer(number, random.choice(tenant.ports), random.choice(requests)) for number in range(count)]
         self.selector = selectors.DefaultSelector()
         self.timers: list[tuple[float, int]] = []

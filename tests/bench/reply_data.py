@@ -2,17 +2,19 @@
 
 import contextlib
 import http.client
+import itertools
 import random
 import re
-import string
 import uuid
 from collections.abc import Iterator, Sequence
 
 from weir_kit import Failure
 
+from english import DELTAS
+
 TOKENS_PER_REPLY = 501
-# With the comma that follows it.
-TOKEN_BYTES = 47
+# On average, with the comma that follows it.
+TOKEN_BYTES = round(sum(map(len, DELTAS)) / len(DELTAS)) + 1
 # Long enough for a kept fill.
 TTL = {"Stream-TTL": str(30 * 86400)}
 JSON = {"Content-Type": "application/json"}
@@ -23,10 +25,9 @@ RETRY_STATUSES = (429, 502, 503, 504)
 # The start of each line of a bulk response. Parsing whole lines would double the CPU time that the load takes from the nodes.
 _RESULT = re.compile(rb'^\{"item":(\d+),"status":(\d+)', re.MULTILINE)
 
-# Bodies are cut from this, which costs far less than making each. Equal tokens would favour a server that compresses.
-_TEXT_TOKENS = 20_000
-_WORDS = ("".join(random.choices(string.ascii_lowercase, k=4)) for _ in range(_TEXT_TOKENS))
-_TEXT = "".join(f'{{"type":"text-delta","id":"0","delta":" {word}"}},' for word in _WORDS)
+# Bodies are cut from this, which costs far less than making each.
+_TEXT = ",".join(DELTAS)
+_STARTS = [0, *itertools.accumulate(len(delta) + 1 for delta in DELTAS)]
 
 
 def new_name() -> str:
@@ -36,9 +37,8 @@ def new_name() -> str:
 
 def tokens(count: int) -> str:
     """A JSON array of this many tokens."""
-    start = random.randrange(_TEXT_TOKENS - count) * TOKEN_BYTES
-    end = start + count * TOKEN_BYTES - 1
-    return f"[{_TEXT[start:end]}]"
+    first = random.randrange(len(DELTAS) - count)
+    return f"[{_TEXT[_STARTS[first] : _STARTS[first + count] - 1]}]"
 
 
 def item(name: str, sequence: int, token_count: int, is_last: bool) -> str:

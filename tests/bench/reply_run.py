@@ -8,6 +8,7 @@ from pathlib import Path
 
 from weir_kit import Failure, Process, free_base_port, wait_until
 
+import english
 import reply_backend
 from brokers import NODES, TTL_S, Broker, Nats, Redis
 from machine import bytes_between, watch_pauses
@@ -81,7 +82,7 @@ def run(options: Namespace, side: Side, language: str, load: Load, turn: int) ->
             server.start_gateway(side.kind)
 
         port = free_base_port([0])
-        plan = plan_of(side, load, server) | {"backend_port": port}
+        plan = plan_of(side, load, server) | {"backend_port": port, "text": str(english.save_tokens(home))}
         backend = Process([*backend_command(side, language), json.dumps(plan)], home / "log-backend").start()
         started.callback(backend.kill)
         backend.wait_for_port(port)

@@ -68,15 +68,17 @@ def cluster_with_streams(options: argparse.Namespace, headers: dict[str, int]) -
 
 def write(cluster: WeirCluster, options: argparse.Namespace, total_mb: float) -> Phase:
     """Appends to all streams in turn, through all nodes."""
-    body = os.urandom(options.append_bytes)
-    count = max(STREAMS, int(total_mb * MB / len(body)))
+    size = options.append_bytes
+    count = max(STREAMS, int(total_mb * MB / size))
     begun = time.monotonic()
 
     def writer(first: int) -> list[float]:
         connection = Connection(cluster.client_port(NODES[first % len(NODES)]))
         latencies = []
         for number in range(first, count, WRITERS):
-            time.sleep(max(0, begun + number * len(body) / (options.rate * MB) - time.monotonic()))
+            # The limits assume that the data takes its full size on disk.
+            body = os.urandom(size)
+            time.sleep(max(0, begun + number * size / (options.rate * MB) - time.monotonic()))
             sent = time.monotonic()
             connection.ask("POST", f"{ROOT}/s{number % STREAMS}", body, BINARY)
             latencies.append(time.monotonic() - sent)

@@ -11,6 +11,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from english import prose
+
 ROOT = "/v1/stream"
 TIMEOUT_S = 60
 QUIET_PAUSE_S = 0.02
@@ -134,7 +136,7 @@ def be_quiet_until(tenant: Tenant, done: threading.Event, pause_s: float) -> Qui
             check("create", session.ask("PUT", stream))
             check("list", session.ask("GET", f"/v1/streams?prefix={tenant.name}/&limit=10"))
         began = time.monotonic()
-        check("append", session.ask("POST", stream, b"x" * 256))
+        check("append", session.ask("POST", stream, prose(256)))
         run.append_seconds.append(time.monotonic() - began)
         check("read", session.ask("GET", f"{stream}?offset=-1"))
         time.sleep(pause_s)

@@ -91,15 +91,15 @@ def append(connection: http.client.HTTPConnection, stream: Stream, body: bytes) 
 
 def write(cluster: WeirServe, streams: list[Stream], megabytes: int, rate: int) -> str:
     """Appends to all streams in turn, through all nodes, and describes how that went."""
-    noise, begun = os.urandom(MB), time.monotonic()
+    begun = time.monotonic()
 
     def writer(first: int) -> list[tuple[float, int]]:
         connection, results = connect(cluster, first), []
         for number in range(first, megabytes * MB // APPEND_BYTES, WRITERS):
             time.sleep(max(0, begun + number * APPEND_BYTES / (rate * MB) - time.monotonic()))
-            # No two appends are equal.
-            start, sent = number * 7919 % (MB - APPEND_BYTES), time.monotonic()
-            refusals = append(connection, streams[number % STREAMS], noise[start : start + APPEND_BYTES])
+            # Data that compresses would not fill the disks.
+            body, sent = os.urandom(APPEND_BYTES), time.monotonic()
+            refusals = append(connection, streams[number % STREAMS], body)
             results.append((time.monotonic() - sent, refusals))
         return results
 

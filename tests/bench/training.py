@@ -20,6 +20,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 from weir_kit import Failure
 
 from access import run_weir
+from english import TOKENS
 from figures import say
 from options import program
 from processes import Home
@@ -115,7 +116,8 @@ def rounds(backend: Backend, streams: Sequence[str], load: Replies) -> Iterator[
     began_ms = int(time.time() * 1000)
     for seq in range(load.appends_each):
         numbers = range(seq * load.tokens_per_append, (seq + 1) * load.tokens_per_append)
-        tokens = [{"type": "text-delta", "id": "1", "delta": f"@{began_ms + number}.0"} for number in numbers]
+        texts = (f"{TOKENS[number]}@{began_ms + number}.0" for number in numbers)
+        tokens = [{"type": "text-delta", "id": "1", "delta": text} for text in texts]
         producer = {"producer-id": f"{began_ms:032x}", "producer-epoch": 0, "producer-seq": seq}
         # A header's value may be a number or a string, and clients send both.
         headers = producer if seq % 2 else {name: str(value) for name, value in producer.items()}

@@ -1,19 +1,22 @@
 // The backends of replies.py. Each is a client with its own connections. pages.mjs describes how a page asks for a reply.
 // Usage: node backend.mjs PLAN, where the plan is the JSON from reply_run.py.
 import { once } from "node:events"
+import { readFileSync } from "node:fs"
 import { createServer } from "node:net"
 import { createInterface } from "node:readline"
 
 const plan = JSON.parse(process.argv[2])
+const words = JSON.parse(readFileSync(plan.text, "utf8"))
 const nowUs = () => process.hrtime.bigint() / 1000n
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
 
 // The model keeps its pace, so a backend that falls behind gets no lighter load.
 async function* model(tokens) {
   yield { type: "text-start", id: "1" }
+  const first = Math.floor(Math.random() * (words.length - tokens))
   let due = performance.now()
   for (let number = 0; number < tokens; number++) {
-    yield { type: "text-delta", id: "1", delta: `@${number}:${nowUs()}` }
+    yield { type: "text-delta", id: "1", delta: `${words[first + number]}@${number}:${nowUs()};` }
     due += (1000 / plan.rate) * (0.5 + Math.random())
     const early = due - performance.now()
     if (early > 0) await sleep(early)

@@ -11,8 +11,10 @@ import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
+from pathlib import Path
 
 PLAN = json.loads(sys.argv[1])
+WORDS = json.loads(Path(PLAN["text"]).read_bytes())
 # Each client would otherwise load the system's certificates.
 SSL_CONTEXT = ssl.create_default_context()
 
@@ -96,11 +98,13 @@ def encode(chunk: dict[str, str]) -> bytes:
 
 def timed_chunks(tokens: int) -> Iterator[tuple[dict[str, str], float]]:
     """Each comes with the time when the next is due."""
+    first = random.randrange(len(WORDS) - tokens)
     due = time.monotonic()
     yield {"type": "text-start", "id": "1"}, due
     for number in range(tokens):
         due += random.uniform(0.5, 1.5) / PLAN["rate"]
-        yield {"type": "text-delta", "id": "1", "delta": f"@{number}:{time.monotonic_ns() // 1000}"}, due
+        delta = f"{WORDS[first + number]}@{number}:{time.monotonic_ns() // 1000};"
+        yield {"type": "text-delta", "id": "1", "delta": delta}, due
     yield {"type": "text-end", "id": "1"}, due
 
 

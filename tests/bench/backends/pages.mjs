@@ -22,7 +22,7 @@ function record(socket, reply) {
     const end = text.lastIndexOf("\n") + 1
     partialLine = text.slice(end)
     // A relay joins the deltas that it reads together.
-    for (const [, number, madeUs] of text.slice(0, end).matchAll(/@(\d+):(\d+)(?=["@])/g)) {
+    for (const [, number, madeUs] of text.slice(0, end).matchAll(/@(\d+):(\d+);/g)) {
       reply.numbers.push(Number(number))
       reply.made.push(madeUs / 1e6)
       reply.arrived.push(arrived)
