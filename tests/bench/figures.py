@@ -34,7 +34,7 @@ class Figure:
         return vars(self)
 
 
-def number(value):
+def number(value: float) -> str:
     """Three digits, or all before the point."""
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
@@ -42,6 +42,26 @@ def number(value):
 def spread(values: list[float]) -> str:
     """The median and the range."""
     return f"{number(statistics.median(values))} ({number(min(values))} to {number(max(values))})"
+
+
+def with_multiple(value: float, reference: float | None) -> str:
+    """A value, and in brackets its multiple of another, if there is one."""
+    return f"{number(value)} ({number(value / reference)})" if reference else number(value)
+
+
+def with_multiples(values: list[float]) -> list[str]:
+    """The values, each with its multiple of the last."""
+    return [*(with_multiple(value, values[-1]) for value in values[:-1]), number(values[-1])]
+
+
+def print_header(*columns: str) -> None:
+    """Begins a table in Markdown."""
+    print_row(*columns)
+    print_row(*("---" for _ in columns))
+
+
+def print_row(*cells: str) -> None:
+    print(f"| {' | '.join(cells)} |", flush=True)
 
 
 def median(runs, pick):

@@ -5,6 +5,7 @@ import argparse
 import re
 import shutil
 import signal
+import statistics
 import subprocess
 import sys
 import time
@@ -20,10 +21,10 @@ from weir_kit import GP3, Failure, attempts
 
 import peers
 from cloud_cluster import CatchUp, CloudCluster, Fill, Layout, cloud_cluster, kept_fill
-from figures import say
+from figures import print_header, print_row, say, with_multiples
 from options import positive, program
 from processes import Home
-from reply_data import TTL
+from reply_data import TOKEN_BYTES, TOKENS_PER_REPLY, TTL
 from running_replies import RunningReplies
 from side_by_side import turns
 from stored_replies import lifetimes_for, store
@@ -61,6 +62,8 @@ class Figure(NamedTuple):
     value: str
     bar: str = ""
     is_met: bool = True
+    # For a duration whose medians are compared.
+    seconds: float | None = None
 
 
 class Period(NamedTuple):
@@ -229,7 +232,7 @@ def rebuild(run: Run) -> list[Figure]:
     return [
         Figure("Share of the disk's bandwidth", share_text, f"at least {MIN_BANDWIDTH_SHARE:.0%}", is_fast),
         Figure("Appends' p99, as a multiple", f"{ratio:.2f}", f"at most {MAX_P99_RATIO}", ratio <= MAX_P99_RATIO),
-        Figure("Rebuilt after", str(copy)),
+        Figure("Rebuilt after", str(copy), seconds=copy.seconds if copy.is_finished else None),
         Figure("Payload; received", "; ".join(map(mebibytes, (run.store_bytes, received)))),
         Figure("Lost stores; rebuilt stores", "; ".join(map(mebibytes, (lost, rebuilt)))),
         Figure("p99 when healthy; node down; rebuilding", "; ".join(map(milliseconds, (healthy_s, down_s, copy_s)))),
@@ -276,11 +279,10 @@ def measure(options: argparse.Namespace, line: str) -> bool:
             " / ".join(each.value + ("" if each.is_met else " (missed)") for each in runs) for runs in row.values()
         ]
         print_row(f"`{line}`", title, bar, *cells)
+        if all(each.seconds for runs in row.values() for each in runs):
+            medians = [statistics.median(each.seconds or 0 for each in runs) for runs in row.values()]
+            print_row(f"`{line}`", "The median of that, s", "", *with_multiples(medians))
     return all(figure.is_met for row in rows.values() for figure in row[options.weir[0].name])
-
-
-def print_row(*cells: str) -> None:
-    print(f"| {' | '.join(cells)} |", flush=True)
 
 
 def parse_side(text: str) -> Side:
@@ -288,6 +290,20 @@ def parse_side(text: str) -> Side:
     if not match:
         raise argparse.ArgumentTypeError(f"{text} is not [NAME=]PROGRAM")
     return Side(match[1] or "weir", program(match[2]))
+
+
+def parse_with_sides(parser: argparse.ArgumentParser) -> argparse.Namespace:
+    """Adds the options that name builds, and parses all. The result's `weir` has the sides, with the baseline last."""
+    weir_help = "a build; repeat it for more sides (default: this checkout)"
+    parser.add_argument("--weir", type=parse_side, action="append", metavar="[NAME=]PROGRAM", help=weir_help)
+    parser.add_argument("--baseline", type=program, metavar="PROGRAM", help="another build of Weir, as a further side")
+    options = parser.parse_args()
+    options.weir = options.weir or [Side("weir", peers.weir())]
+    if options.baseline:
+        options.weir.append(Side("baseline", options.baseline))
+    if len({side.name for side in options.weir}) < len(options.weir):
+        parser.error("two sides have the same name: use --weir NAME=PROGRAM")
+    return options
 
 
 def parse_scale(text: str) -> float:
@@ -300,9 +316,9 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
     add("lines", nargs="*", metavar="LINE", help=f"by default all: {', '.join(LINES)}")
-    weir_help = "a build; repeat it for more sides (default: this checkout)"
-    add("--weir", type=parse_side, action="append", metavar="[NAME=]PROGRAM", help=weir_help)
-    add("--scale", type=parse_scale, default=1, help="a factor for the amounts of data (default: %(default)s)")
+    size = parser.add_mutually_exclusive_group().add_argument
+    size("--scale", type=parse_scale, default=1, help="a factor for the amounts of data (default: %(default)s)")
+    size("--stored", type=positive, metavar="REPLIES", help="the scale at which a rebuilt node has so many replies")
     add("--runs", type=positive, default=1, help="runs per side (default: %(default)s)")
     add("--seconds", type=positive, default=60, help="how long the usual p99 is measured (default: %(default)s)")
     add("--patience", type=positive, default=600, help="the most seconds for an event (default: %(default)s)")
@@ -310,12 +326,11 @@ def parse_options() -> argparse.Namespace:
     add("--fills", type=Path, help="a directory that keeps filled clusters for later runs, by the sides' names")
     add("--directory", type=Path, help="where the disks' data is kept (default: the system's)")
     add("--logs", type=Path, help="a directory in which to keep the nodes' logs")
-    options = parser.parse_args()
+    options = parse_with_sides(parser)
     if unknown := [line for line in options.lines if line not in LINES]:
         parser.error(f"there is no line {', '.join(unknown)}")
-    options.weir = options.weir or [Side("weir", peers.weir())]
-    if len({side.name for side in options.weir}) < len(options.weir):
-        parser.error("two sides have the same name: use --weir NAME=PROGRAM")
+    if options.stored:
+        options.scale = options.stored * TOKENS_PER_REPLY * TOKEN_BYTES / STORE_BYTES
     return options
 
 
@@ -323,9 +338,7 @@ def main() -> None:
     options = parse_options()
     # Unwinding ends the servers.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    columns = ["Line", "Figure", "Bar", *(side.name for side in options.weir)]
-    print_row(*columns)
-    print_row(*("---" for _ in columns))
+    print_header("Line", "Figure", "Bar", *(side.name for side in options.weir))
     with Home(options.directory) as scratch:
         options.fills = options.fills or scratch
         missed = [line for line in options.lines or LINES if not measure(options, line)]

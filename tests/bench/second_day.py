@@ -16,12 +16,11 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
 from weir_kit import GP3, Failure
 
-import peers
 from cloud_cluster import CloudCluster, Fill, Layout, cloud_cluster, kept_fill
-from figures import say
-from large_replicas import GIB, MIB, Side, parse_side, print_row
+from figures import number, print_header, print_row, say, with_multiples
+from large_replicas import GIB, MIB, Side, parse_with_sides
 from options import positive
-from processes import Home
+from processes import Home, cpu_seconds
 from reply_data import TOKEN_BYTES, TOKENS_PER_REPLY, TTL
 from running_replies import BATCHES_PER_REPLY, TICK_S, TOKENS_PER_BATCH, RunningReplies
 from side_by_side import turns
@@ -41,7 +40,7 @@ def store_expiring(cluster: CloudCluster, replies: int, seconds: int) -> None:
     rate = replies / REPLY_S
     count = round(rate * seconds)
     first = time.time() + 5 + count * len(cluster.nodes) / STORED_PER_S
-    deadlines = (time.gmtime(first + number / rate) for number in range(count))
+    deadlines = (time.gmtime(first + place / rate) for place in range(count))
     store(cluster.ports, [{"Stream-Expires-At": time.strftime("%Y-%m-%dT%H:%M:%SZ", at)} for at in deadlines])
     if time.time() > first:
         raise Failure("storing the replies that expire took too long")
@@ -67,10 +66,12 @@ def measure(cluster: CloudCluster, fill: Fill, replies: int, seconds: int, iops:
         time.sleep(WARM_UP_S)
         start = time.monotonic()
         cpu_s = machine_cpu_seconds()
+        nodes_cpu_s = [cpu_seconds(node.pid) for node in cluster.nodes]
         before = [disk.counts() for disk in cluster.disks]
         time.sleep(seconds)
         end = time.monotonic()
         cpu_s = machine_cpu_seconds() - cpu_s
+        node_cpu_s = max(cpu_seconds(node.pid) - was for node, was in zip(cluster.nodes, nodes_cpu_s, strict=True))
         counts = [disk.counts().since(earlier) for disk, earlier in zip(cluster.disks, before, strict=True)]
     busiest = max(counts, key=lambda each: each.reads + each.writes)
     tokens = load.appends.count(start, end) * TOKENS_PER_BATCH
@@ -87,6 +88,7 @@ def measure(cluster: CloudCluster, fill: Fill, replies: int, seconds: int, iops:
         "Disk operations per second": (busiest.reads + busiest.writes) / seconds,
         "Of those, reads": busiest.reads / seconds,
         "Bytes written per byte": busiest.written_bytes / (tokens * TOKEN_BYTES),
+        "The node's CPU time, cores": node_cpu_s / seconds,
         "Busy cores": cpu_s / seconds,
         "A start after a kill, s": time_start(cluster),
     }
@@ -110,18 +112,17 @@ def compare(options: argparse.Namespace, replies: int) -> None:
     for name in turns(list(sides), options.runs):
         say(f"{replies} replies: {name}")
         for title, value in run(options, sides[name], replies).items():
-            say(f"  {title}: {value:,.1f}")
+            say(f"  {title}: {number(value)}")
             rows[title][name].append(value)
     for title, row in rows.items():
-        print_row(str(replies), title, *(f"{statistics.median(values):,.1f}" for values in row.values()))
+        medians = [statistics.median(values) for values in row.values()]
+        print_row(str(replies), title, *with_multiples(medians))
 
 
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
     add("loads", nargs="+", type=positive, metavar="REPLIES", help="how many replies run at once")
-    weir_help = "a build; repeat it for more sides (default: this checkout)"
-    add("--weir", type=parse_side, action="append", metavar="[NAME=]PROGRAM", help=weir_help)
     add("--nodes", type=int, choices=(1, 3), default=1, help="the size of the cluster (default: %(default)s)")
     add("--stored", type=positive, default=150_000, help="replies that the nodes hold (default: %(default)s)")
     add("--runs", type=positive, default=3, help="runs per side (default: %(default)s)")
@@ -130,20 +131,14 @@ def parse_options() -> argparse.Namespace:
     add("--memory-mib", type=positive, default=512, help="each node's limit (default: %(default)s)")
     add("--fills", type=Path, help="a directory that keeps filled clusters for later runs, by the sides' names")
     add("--directory", type=Path, help="where the disks' data is kept (default: the system's)")
-    options = parser.parse_args()
-    options.weir = options.weir or [Side("weir", peers.weir())]
-    if len({side.name for side in options.weir}) < len(options.weir):
-        parser.error("two sides have the same name: use --weir NAME=PROGRAM")
-    return options
+    return parse_with_sides(parser)
 
 
 def main() -> None:
     options = parse_options()
     # Unwinding ends the servers.
-    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    columns = ["Replies", "Figure", *(side.name for side in options.weir)]
-    print_row(*columns)
-    print_row(*("---" for _ in columns))
+    signal.signal(signal.SIGTERM, lambda code, _: sys.exit(128 + code))
+    print_header("Replies", "Figure", *(side.name for side in options.weir))
     with Home(options.directory) as scratch:
         options.fills = options.fills or scratch
         for replies in options.loads:
