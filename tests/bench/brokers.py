@@ -31,11 +31,11 @@ NATS_STREAM = {
 class Broker(Server):
     """`urls` are for the backends, and `ports` for the pages."""
 
-    def __init__(self, home: Path) -> None:
+    def __init__(self, home: Path, nodes: int = NODES) -> None:
         super().__init__()
         self.home = home
         first = free_base_port(range(2 * NODES + 1))
-        self.node_ports = range(first, first + NODES)
+        self.node_ports = range(first, first + nodes)
         self.peer_ports = list(self.node_ports)
         self.ports = [first + 2 * NODES]
 
@@ -52,7 +52,7 @@ class Broker(Server):
 
 
 class Redis(Broker):
-    """A primary and two replicas."""
+    """A primary, and by default two replicas."""
 
     def start(self) -> Self:
         primary = self.node_ports[0]
@@ -65,7 +65,7 @@ class Redis(Broker):
                 command += ["--replicaof", "127.0.0.1", self.peer_port(node, 0)]
             self.start_node(command, port)
         self.urls = [f"redis://127.0.0.1:{primary}"]
-        wait_until(lambda: self.online_replicas() == NODES - 1, "the replicas of Redis", poll_s=0.05)
+        wait_until(lambda: self.online_replicas() == len(self.node_ports) - 1, "the replicas of Redis", poll_s=0.05)
         return self
 
     def online_replicas(self) -> int:

@@ -45,6 +45,16 @@ class Connection:
         return received
 
 
+def header(head: bytes, name: str) -> str:
+    """A header's value in a response's head, whose names are in lower case."""
+    return head.decode().partition(f"\r\n{name}:")[2].partition("\r\n")[0].strip()
+
+
+def next_offset(head: bytes) -> str:
+    """Where a stream ends, by the head of a response."""
+    return header(head, "stream-next-offset")
+
+
 class Load:
     """Measures for how long the work in its block runs, and how much of a core this process takes for it."""
 

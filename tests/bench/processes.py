@@ -4,6 +4,7 @@ import contextlib
 import os
 import shutil
 import tempfile
+import time
 from pathlib import Path
 
 from weir_kit import Failure
@@ -31,6 +32,11 @@ def cpu_seconds(pid):
     """What the process has used of the processors, in user and system time."""
     fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def exact_cpu_seconds(pid: int) -> float:
+    """`cpu_seconds` for work of a few clock ticks. This is the clock that `clock_getcpuclockid` returns on Linux."""
+    return time.clock_gettime((~pid << 3) | 2)
 
 
 class Home:

@@ -17,7 +17,7 @@ from weir_kit import Failure, wait_until
 import figures
 from alone import is_served
 from figures import say
-from load import ROOT, Connection, Load, Receiver, in_threads
+from load import ROOT, Connection, Load, Receiver, in_threads, next_offset
 from options import parse
 from processes import Home, cpu_seconds, resident_bytes
 from servers import WeirDev
@@ -94,11 +94,6 @@ def start_again(server):
     connection, tail = Connection(server.port), next_offset(head)
     wait_until(lambda: next_offset(connection.ask("HEAD", f"{ROOT}/wakes")[0]) != tail, "a wake", poll_s=0.002)
     return started, time.monotonic() - begun
-
-
-def next_offset(head):
-    """Where a stream ends, by the head of a response."""
-    return head.partition(b"\r\nstream-next-offset:")[2].split(b"\r\n")[0]
 
 
 def beside(context, server, what, args):

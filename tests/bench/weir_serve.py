@@ -1,5 +1,6 @@
 """Weir as it is deployed: a `weir serve` process per node, optionally with TLS or behind nginx."""
 
+import re
 import ssl
 from collections import Counter
 from collections.abc import Sequence
@@ -11,13 +12,13 @@ from weir_kit import Failure, Node, Process, cluster_of, free_addresses, free_ba
 import peers
 from access import Access, Certificates, new_token, run_weir
 from cgroup import NodeCgroup
+from cloud_cluster import admin_page
 from processes import children
 from servers import Server, ask_cluster
 
-# As the server's manual recommends, but for the retries, which one server does not need. Workers and logs are set in favour
-# of speed. `weir bench` speaks HTTP/1.1.
+# Logs and connections are set in favour of speed.
 NGINX = """daemon off;
-worker_processes auto;
+{processes};
 pid {home}/pid;
 events {{ worker_connections 1024; }}
 http {{
@@ -28,12 +29,16 @@ http {{
   uwsgi_temp_path {home}/uwsgi;
   scgi_temp_path {home}/scgi;
   keepalive_requests 1000000000;
+  ssl_certificate {home}/127.0.0.1.crt;
+  ssl_certificate_key {home}/127.0.0.1.key;
+  client_max_body_size 0;
+{site}}}
+"""
+# As the server's manual recommends, but for the retries, which one server does not need. `weir bench` speaks HTTP/1.1.
+PROXY = """
   upstream weir {{ server 127.0.0.1:{to}; keepalive 256; keepalive_requests 1000000000; }}
   server {{
     listen 127.0.0.1:{port} ssl;
-    ssl_certificate {home}/127.0.0.1.crt;
-    ssl_certificate_key {home}/127.0.0.1.key;
-    client_max_body_size 0;
     client_body_buffer_size 1m;
     proxy_http_version 1.1;
     proxy_set_header Connection "";
@@ -42,8 +47,14 @@ http {{
     proxy_read_timeout 300s;
     location / {{ proxy_pass http://weir; }}
   }}
-}}
 """
+
+
+def nginx_process(home: Path, site: str, processes: str = "worker_processes auto") -> Process:
+    """nginx with the certificate in `home`, not started yet. `site` goes into its block `http`."""
+    (home / "nginx.conf").write_text(NGINX.format(home=home, site=site, processes=processes))
+    command = [peers.nginx(), "-c", home / "nginx.conf", "-p", home, "-e", home / "error.log"]
+    return Process(command, home / "nginx.log")
 
 
 class WeirServe(Server):
@@ -93,6 +104,15 @@ class WeirServe(Server):
         led = Counter(group["leader_node"] for group in self.ask("groups")["groups"])
         return Counter({f"http://{node['client_address']}": led[node["id"]] for node in self.ask("nodes")["nodes"]})
 
+    def requests(self) -> Counter[str]:
+        """What the nodes have served so far, by operation."""
+        counts: Counter[str] = Counter()
+        for node in self.nodes:
+            pattern = r'^weir_http_requests_total\{operation="([^"]+)".* (\d+)$'
+            for operation, count in re.findall(pattern, admin_page(node, "/metrics"), re.MULTILINE):
+                counts[operation] += int(count)
+        return counts
+
     def settle(self) -> None:
         """Waits for the balancer, whose leader transfers would otherwise fall into the first run."""
 
@@ -117,6 +137,15 @@ class WeirServe(Server):
         self.admin_args += ["--ca", certificates.ca]
         return certificates
 
+    def authenticate(self) -> str:
+        """Turns on authentication, and returns the operator's token."""
+        token_file = self.home / "operator.token"
+        token_file.touch(0o600)
+        token_file.write_text(new_token())
+        self.args += ["--auth=on", f"--auth-token-file={token_file}"]
+        self.admin_args += ["--token-file", token_file]
+        return token_file.read_text()
+
 
 class Encrypted(WeirServe):
     """A node with a certificate."""
@@ -133,11 +162,7 @@ class Secured(WeirServe):
         certificates = self.encrypt()
         self.args += ["--peer-tls=require", f"--peer-tls-ca={certificates.ca}"]
         self.args += [f"--peer-tls-cert={certificates.cert}", f"--peer-tls-key={certificates.key}"]
-        token_file = self.home / "operator.token"
-        token_file.touch(0o600)
-        token_file.write_text(new_token())
-        self.args += ["--auth=on", f"--auth-token-file={token_file}"]
-        self.admin_args += ["--token-file", token_file]
+        self.authenticate()
         super().start(cgroups)
         admin = ["--admin-url", self.url(self.ports[0] + 1), *self.admin_args]
         self.access.token = run_weir(self.weir, "token", "create", "bench", "--allow", "all:/", *admin)
@@ -152,11 +177,9 @@ class BehindNginx(WeirServe):
     def start(self, cgroups: Sequence[NodeCgroup] = ()) -> Self:
         self.certify()
         super().start(cgroups)
-        home, port = self.home, free_base_port([0])
+        port = free_base_port([0])
         self.urls = [f"https://127.0.0.1:{port}"]
-        (home / "nginx.conf").write_text(NGINX.format(home=home, port=port, to=self.ports[0]))
-        command = [peers.nginx(), "-c", home / "nginx.conf", "-p", home, "-e", home / "error.log"]
-        self.nginx = self.launch(Process(command, home / "nginx.log"))
+        self.nginx = self.launch(nginx_process(self.home, PROXY.format(port=port, to=self.ports[0])))
         self.nginx.wait_for_port(port)
         return self
 

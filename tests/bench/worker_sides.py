@@ -1,9 +1,7 @@
 """The sides of workers.py, and their servers in the modelled cloud."""
 
 import json
-import re
 import urllib.request
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -12,7 +10,6 @@ from typing import NamedTuple
 from weir_kit import GP3, UNLIMITED, Disk, Links, wait_until
 
 from brokers import NODES, Nats
-from cloud_cluster import admin_page
 from weir_serve import WeirServe
 
 NATS_STREAM = {"name": "events", "subjects": ["events.>"], "storage": "file", "num_replicas": NODES}
@@ -37,15 +34,6 @@ SIDES = {
 
 
 class WeirEvents(WeirServe):
-    def requests(self) -> Counter[str]:
-        """What the nodes have served so far, by operation."""
-        counts: Counter[str] = Counter()
-        for node in self.nodes:
-            pattern = r'^weir_http_requests_total\{operation="([^"]+)".* (\d+)$'
-            for operation, count in re.findall(pattern, admin_page(node, "/metrics"), re.MULTILINE):
-                counts[operation] += int(count)
-        return counts
-
     def forget(self, name: str) -> None:
         """Deletes a run's subscription."""
         request = urllib.request.Request(f"{self.urls[0]}/v1/stream/__ds/subscriptions/{name}", method="DELETE")
