@@ -1,8 +1,10 @@
 """Tests what decides the published figures, without servers: `python3 -B -m unittest discover tests/bench`."""
 
+import json
 import math
 import sys
 import unittest
+import zlib
 from collections.abc import Callable
 from pathlib import Path
 from unittest.mock import Mock
@@ -13,16 +15,21 @@ from weir_kit import Failure
 
 import reply_report
 import report
+import width_bars
 from cgroup import own_cgroup
 from cloud_cluster import MAX_LAG_S, CatchUp
-from figures import Run
+from english import TOKENS, prose
+from figures import Run, with_multiples
 from machine import bytes_among
 from readers import Reply
+from reply_data import tokens
 from reply_figures import Received, figures_of
 from running_replies import TICK_S, Backend, RunningReplies
 from side_by_side import turns
 from tokens import runs_at, search
 from usage import Usage
+from width_bars import RATE, Bar
+from width_rig import BASELINE, TIMES, WALL, WEIR, Sample, median_of
 
 
 def run(streams: int = 1, p99_ms: int = 1, per_second: int = 1, lost: int = 0) -> Run:
@@ -173,6 +180,47 @@ class LargeReplicas(unittest.TestCase):
         self.assertAlmostEqual(longest - shortest, 8 * TICK_S)
 
 
+class Text(unittest.TestCase):
+    def test_prose_has_its_size_and_compresses_like_a_text(self) -> None:
+        for size in 0, 1, 256, 3 << 20:
+            self.assertEqual(len(prose(size).decode()), size)
+        self.assertTrue(2 < (1 << 20) / len(zlib.compress(prose(1 << 20))) < 5)
+
+    def test_a_reply_is_a_piece_of_the_text(self) -> None:
+        for count in 1, 501:
+            deltas = [message["delta"] for message in json.loads(tokens(count))]
+            self.assertEqual(len(deltas), count)
+            self.assertIn("".join(deltas), "".join(TOKENS))
+
+
+def sample(us: float) -> Sample:
+    return Sample("MiB", "", dict.fromkeys(TIMES, us))
+
+
+class Width(unittest.TestCase):
+    def test_a_bar_compares_the_medians_of_one_build_or_of_one_side(self) -> None:
+        medians = {
+            (WEIR, "case", "side"): median_of([sample(900), sample(100), sample(200)]),
+            (WEIR, "case", "floor"): sample(100),
+            (BASELINE, "case", "side"): sample(800),
+            (BASELINE, "case", "floor"): sample(50),
+        }
+        bar = Bar("", "case", "side", "floor", WALL, 2)
+        self.assertEqual([bar.value(medians, build) for build in (WEIR, BASELINE)], [2, 16])
+        self.assertEqual(bar._replace(reference=BASELINE).value(medians, WEIR), 0.25)
+        self.assertEqual(bar._replace(figure=RATE).value(medians, WEIR), 5242.88)
+        self.assertIsNone(bar._replace(reference="absent").value(medians, WEIR))
+
+    def test_a_time_misses_above_its_limit_and_a_rate_below(self) -> None:
+        for figure, missed in (WALL, [False, False, True]), (RATE, [True, False, False]):
+            bar = Bar("", "case", "side", "floor", figure, 2)
+            self.assertEqual([bar.is_missed(value) for value in (1, 2, 3)], missed)
+
+    def test_the_bars_select_whole_names(self) -> None:
+        sides = ["ts-weir-append", "ts-floor-append", "ts-weir-small", "ts-weir-append-more"]
+        self.assertEqual(list(filter(width_bars.selection()["calls"].search, sides)), sides[:2])
+
+
 class Scripts(unittest.TestCase):
     def test_the_search_finds_the_last_step_under_the_limit(self) -> None:
         self.assertEqual(capacity(lambda streams, _: run(streams, streams // 10)), 450)
@@ -185,6 +233,10 @@ class Scripts(unittest.TestCase):
 
     def test_one_stall_does_not_lower_the_result(self) -> None:
         self.assertEqual(capacity(lambda streams, again: run(streams, streams // 10 if again else 200)), 450)
+
+    def test_multiples_are_those_of_the_last_side(self) -> None:
+        self.assertEqual(with_multiples([1, 4]), ["1 (0.25)", "4"])
+        self.assertEqual(with_multiples([1, 0]), ["1", "0"])
 
     def test_each_side_takes_each_position(self) -> None:
         self.assertEqual("".join(turns("abc", 3)), "abcbcacab")
