@@ -7,6 +7,7 @@ use bytes::Bytes;
 use weir_protocol::StreamName;
 
 use crate::types::error::StorageError;
+use crate::types::record::StreamRecord;
 use crate::types::view::View;
 
 /// How many streams one step of a scrub verifies at most.
@@ -108,39 +109,52 @@ pub struct Scrubbed {
 }
 
 impl StreamCursor {
-    /// Verifies that the next streams have all their bytes. Returns `None` after the last stream.
+    /// Verifies that the next streams have all their bytes, until it has read `max_bytes` or `is_costly` says that it has read
+    /// enough. Returns `None` after the last stream.
     pub(crate) fn scrub(
         mut self,
         view: &dyn View,
         max_bytes: u64,
+        is_costly: impl Fn() -> bool,
         step: &mut Scrubbed,
     ) -> Result<Option<Self>, StorageError> {
-        let mut streams = Vec::new();
-        view.streams("", self.after.as_ref().map(StreamName::as_str), &mut |name, record| {
-            streams.push((name, record));
-            continue_if(streams.len() < STREAMS_PER_STEP)
+        let after = self.after.clone();
+        let mut streams = 0;
+        let mut has_more = Ok(false);
+        view.streams("", after.as_ref().map(StreamName::as_str), &mut |name, record| {
+            streams += 1;
+            let is_whole = self.scrub_stream(view, name, &record, max_bytes, step);
+            has_more = is_whole.map(|is_whole| !is_whole || streams == STREAMS_PER_STEP || is_costly());
+            continue_if(has_more == Ok(false))
         })?;
-        let has_more = streams.len() == STREAMS_PER_STEP;
-        for (name, record) in streams {
-            if self.stream_id != record.id {
-                self.stream_id = record.id;
-                self.position = 0;
-            }
-            for stored in record.local() {
-                self.position = self.position.max(stored.start);
-                while self.position < stored.end {
-                    if step.bytes >= max_bytes {
-                        return Ok(Some(self));
-                    }
-                    let damage = self.scrub_rows(view, stored.end, max_bytes, &mut step.bytes)?;
-                    if let Some(damage) = damage {
-                        step.damage.push(damage.of(Some(name.clone())));
-                    }
-                }
-            }
-            self.after = Some(name);
+        Ok(has_more?.then_some(self))
+    }
+
+    /// Returns whether it has reached the stream's end.
+    fn scrub_stream(
+        &mut self,
+        view: &dyn View,
+        name: StreamName,
+        record: &StreamRecord,
+        max_bytes: u64,
+        step: &mut Scrubbed,
+    ) -> Result<bool, StorageError> {
+        if self.stream_id != record.id {
+            self.stream_id = record.id;
+            self.position = 0;
         }
-        Ok(has_more.then_some(self))
+        for stored in record.local() {
+            self.position = self.position.max(stored.start);
+            while self.position < stored.end {
+                if step.bytes >= max_bytes {
+                    return Ok(false);
+                }
+                let damage = self.scrub_rows(view, stored.end, max_bytes, &mut step.bytes)?;
+                step.damage.extend(damage.map(|damage| damage.of(Some(name.clone()))));
+            }
+        }
+        self.after = Some(name);
+        Ok(true)
     }
 
     /// Advances within a stored range that ends at `tail`, up to the limit or past the next damage.

@@ -196,7 +196,7 @@ impl Maintenance for FileStorage {
         };
         let tables = writer::read(&self.tables)?;
         let view = self.view_of(&tables);
-        let next = streams.scrub(&view, max_bytes, &mut step)?;
+        let next = streams.scrub(&view, max_bytes, || false, &mut step)?;
         cursor.0 = next.map_or(Phase::Done, Phase::Streams);
         let stream_exists = |damage: &Damage| {
             let record = damage.stream.as_ref().and_then(|name| view.stream(name).ok()?);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use weir_protocol::StreamName;
 
+use super::backend::read_cost;
 use super::containment::contain;
 use crate::backends::redb::export::RedbExport;
 use crate::backends::redb::store::OpenFile;
@@ -48,7 +49,10 @@ fn advance(file: &Arc<OpenFile>, phase: Phase, max_bytes: u64, step: &mut Scrubb
             Phase::Streams(StreamCursor::default())
         }
         Phase::Streams(cursor) => {
-            let next = cursor.scrub(&FileView::begin(file)?, max_bytes, step)?;
+            // Each short stream takes a read of its own, however few bytes it has.
+            let cost_before = read_cost();
+            let is_costly = || read_cost() - cost_before >= max_bytes;
+            let next = cursor.scrub(&FileView::begin(file)?, max_bytes, is_costly, step)?;
             next.map_or(Phase::Tables(RedbExport::AFTER_ROWS.into()), Phase::Streams)
         }
         Phase::Tables(cursor) => {
