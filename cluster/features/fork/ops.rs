@@ -72,6 +72,12 @@ async fn fetch_from_store(
     permit: &mut MemoryPermit,
 ) -> Result<Held<Fetched>, ReadError> {
     let local = group.host.local().ok_or(NOT_SERVING)?;
+    if let Some(fetched) = local
+        .machine
+        .with_replica_store(|store| store.try_fetch(range, from, max_bytes))
+    {
+        return fetched.map(Held::from);
+    }
     let range = range.clone();
     let fetch = move |storage: &dyn Storage, blocks: &Blocks| {
         storage

@@ -1,5 +1,6 @@
 //! Reads forks whose inherited data is in another group.
 
+use tokio::task::coop::consume_budget;
 use weir_budget::{Client, Held};
 use weir_consensus::peer::MemoryPermit;
 use weir_protocol::api::HeldRead;
@@ -151,6 +152,8 @@ impl Forks {
         max_bytes: u64,
     ) -> Result<(Held<Vec<Run>>, Offset), ReadError> {
         loop {
+            // Fetches from memory never wait, and a chain can have thousands.
+            consume_budget().await;
             let range = ancestry.range_at(from);
             if range.is_lost() {
                 return Err(ReadError::Fault(Fault::Damaged {

@@ -30,9 +30,14 @@ pub(crate) async fn local_boundary(
 }
 
 async fn local_boundary_here(group: &Group, query: BoundaryQuery) -> Result<LocalBoundary, Fault> {
-    if group.host.serving().is_none() {
-        return Err(NOT_SERVING);
+    let local = group.host.serving().ok_or(NOT_SERVING)?;
+    if let Some(boundary) = local
+        .machine
+        .with_replica_store(|store| store.try_local_boundary(&query))
+    {
+        return Ok(boundary);
     }
+    drop(local);
     group
         .host
         .read_replica_store(move |storage| storage.scan(|view| tier::local_boundary(view, &query)))

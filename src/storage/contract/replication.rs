@@ -9,6 +9,7 @@ use bytes::Bytes;
 use weir_protocol::{Described, HeadError, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName};
 
 use super::{Export, Storage};
+use crate::features::tier::{BoundaryQuery, LocalBoundary};
 use crate::types::command::Command;
 use crate::types::damage::RowRange;
 use crate::types::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
@@ -108,6 +109,12 @@ pub trait Caches {
         max_bytes: u64,
         now: Moment,
     ) -> Option<Result<Described<ReadResult>, ReadError>>;
+
+    /// As [`RemoteForks::fetch`], with the limits of [`Self::try_read`].
+    fn try_fetch(&self, range: &RemoteRange, from: Offset, max_bytes: u64) -> Option<Result<Fetched, ReadError>>;
+
+    /// As [`crate::features::tier::local_boundary`], with the limits of [`Self::try_read`].
+    fn try_local_boundary(&self, query: &BoundaryQuery) -> Option<LocalBoundary>;
 
     /// As [`Storage::head`]. Returns `None` unless it needs only memory.
     fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Described<StreamMetadata>, HeadError>>;

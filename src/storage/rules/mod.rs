@@ -10,6 +10,7 @@
 //! | `producers` | evicts a stream's idle producers |
 //! | `read`, `head`, `list` | reads |
 //! | `read_buffers` | reuses the buffers of large reads |
+//! | `short_read` | reads that need no thread of their own |
 //! | `fork` | where a fork leaves its source |
 //! | `chain` | a fork's bytes together with those that it inherited |
 //! | `remote` | forks whose source is in another group |
@@ -32,6 +33,7 @@ mod read;
 mod read_buffers;
 mod relink;
 mod remote;
+mod short_read;
 mod snapshot;
 mod touch;
 mod trim;
@@ -55,7 +57,8 @@ pub(crate) use crate::types::entry::entries_of;
 pub(crate) use head::head;
 pub(crate) use list::{fork_names, list};
 pub(crate) use producers::unmarked;
-pub(crate) use read::{SHARED_FROM_BYTES, fetch, inherited, read, read_if_short};
+pub(crate) use read::{SHARED_FROM_BYTES, fetch, inherited, read};
+pub(crate) use short_read::{SHORT_READ_BYTES, ShortRead};
 
 /// Why an operation stopped: the rules refuse it, or the store failed.
 pub(crate) enum Stop<E> {

@@ -21,9 +21,6 @@ use crate::types::view::Lookup;
 /// a reader does not get many small runs.
 pub(crate) const SHARED_FROM_BYTES: usize = 16 * 1024;
 
-/// Verifying and copying this much takes about as long as handing the read to another thread.
-const SHORT_READ_BYTES: u64 = 256 * 1024;
-
 pub(crate) fn read(
     lookup: &dyn Lookup,
     name: &StreamName,
@@ -32,36 +29,6 @@ pub(crate) fn read(
     now: Moment,
 ) -> Result<Described<ReadResult>, ReadError> {
     let record = lookup.stream(name).map_err(Fault::from)?;
-    read_record(lookup, record, from, max_bytes, now)
-}
-
-/// Like [`read`], but `None` if the read may be long: far from the tail, where one message can have any size, or through a
-/// chain of forks.
-pub(crate) fn read_if_short(
-    lookup: &dyn Lookup,
-    name: &StreamName,
-    from: ReadFrom,
-    max_bytes: u64,
-    now: Moment,
-) -> Option<Result<Described<ReadResult>, ReadError>> {
-    let record = lookup.stream(name).ok()?;
-    let is_long = record.as_ref().is_some_and(|record| {
-        from.offset_in(&record.history, record.earliest(), record.tail)
-            .is_ok_and(|start| start < record.base || record.tail.position() - start.position() > SHORT_READ_BYTES)
-    });
-    if is_long {
-        return None;
-    }
-    Some(read_record(lookup, record, from, max_bytes, now))
-}
-
-fn read_record(
-    lookup: &dyn Lookup,
-    record: Option<StreamRecord>,
-    from: ReadFrom,
-    max_bytes: u64,
-    now: Moment,
-) -> Result<Described<ReadResult>, ReadError> {
     let record = record
         .filter(|record| !record.is_expired(now))
         .map(StreamRecord::for_readers)
@@ -168,6 +135,9 @@ struct Collected {
 
 fn collect(lookup: &dyn Lookup, record: &StreamRecord, start: Offset, max_bytes: u64) -> Result<Collected, ReadError> {
     let left = record.tail.position() - start.position();
+    if lookup.max_read_bytes().is_some_and(|limit| left.min(max_bytes) > limit) {
+        return Err(Fault::TooLarge.into());
+    }
     let mut collector = Collector::new(max_bytes, left);
     let needs_boundary = record.content_type.is_json() && max_bytes != Read::TO_BOUNDARY;
     let mut is_invalid_offset = false;

@@ -92,6 +92,15 @@ fn noise_is_stored_as_before() {
 }
 
 #[test]
+fn events_after_noise_are_compressed() {
+    let messages = [vec![noise(400_000)], events(30_000)].concat();
+    let store = empty(RulesVersion::NEWEST);
+    write(&store, &messages, messages.len());
+    assert!(exported(&store).len() < 530_000 + plain_bytes(&messages[1..]) / 4);
+    assert!(store.texts("a") == messages);
+}
+
+#[test]
 fn older_store_is_compressed_after_its_switch_and_keeps_its_hash() {
     let messages = events(150_000);
     let mut store = empty(last_release());
@@ -142,6 +151,20 @@ fn scrub_counts_the_stored_bytes() {
         bytes += store.storage().scrub(&mut cursor, 1 << 20).unwrap().bytes;
     }
     assert!(bytes < plain_bytes(&messages) as u64 / 2, "{bytes}");
+}
+
+#[test]
+fn step_of_a_scrub_reads_few_short_streams_from_the_disk() {
+    let text = events(500).concat();
+    let mut store = empty(RulesVersion::NEWEST);
+    let creates =
+        (0..200).map(|number| commands::create(name(&format!("s{number}")), text_stream().with(message(&text))));
+    store.apply(creates.collect());
+    store.reopen();
+    let mut cursor = ScrubCursor::default();
+    let steps = [(); 2].map(|()| store.storage().scrub(&mut cursor, 512 << 10).unwrap().bytes);
+    let stream_bytes = exported(&store).len() as u64 / 200;
+    assert!((stream_bytes..40 * stream_bytes).contains(&steps[1]), "{steps:?}");
 }
 
 #[test]
@@ -225,6 +248,7 @@ fn damaged_frame_is_reported_and_patched_from_a_plain_replica() {
     assert!(range.positions.end - range.positions.start <= 32 << 10);
     let rows = healthy.replica().export_rows(range).unwrap().unwrap();
     store.replica().patch_rows(range, rows).unwrap();
+    assert!(exported(&store).len() < plain_bytes(&messages) / 4);
     assert_eq!(store.texts("a"), messages);
 }
 

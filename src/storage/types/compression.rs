@@ -1,9 +1,17 @@
 //! zstd, for a store's rows, the cold tier's blocks and backups. Callers have checksums of their own.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
+use zstd::bulk::Decompressor;
 
 /// Begins every frame.
 const MAGIC: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
+
+thread_local! {
+    /// Creating one takes as long as decompressing several kilobytes.
+    static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
+}
 
 /// Compresses several inputs, one after the other.
 pub struct Compressor(Option<zstd::bulk::Compressor<'static>>);
@@ -41,5 +49,6 @@ pub fn decompress(frame: &[u8], max_bytes: u64) -> Option<Bytes> {
         return None;
     }
     let bytes = usize::try_from(bytes).ok()?;
-    zstd::bulk::decompress(frame, bytes).ok().map(Bytes::from)
+    let plain = DECOMPRESSOR.with_borrow_mut(|decompressor| decompressor.decompress(frame, bytes));
+    plain.ok().map(Bytes::from)
 }

@@ -129,6 +129,10 @@ impl PayloadRef<'_> {
 }
 
 impl RowRef<'_> {
+    pub(crate) fn to_row(&self) -> Row {
+        self.slice(self.start..self.end())
+    }
+
     /// The part at `positions`, with the same message boundaries.
     pub(crate) fn slice(&self, positions: Range<u64>) -> Row {
         let from = (positions.start - self.start) as u32;

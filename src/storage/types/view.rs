@@ -49,6 +49,12 @@ pub trait Lookup {
         None
     }
 
+    /// A read that may return more fails before it begins.
+    #[doc(hidden)]
+    fn max_read_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// As [`Lookup::rows`], for positions in the cold tier.
     #[doc(hidden)]
     fn tiered_rows(&self, _id: u64, _positions: Range<u64>, _visit: VisitRow<'_>) -> Result<(), StorageError> {

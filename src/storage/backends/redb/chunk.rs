@@ -16,8 +16,8 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use weir_mutant::Mutant;
 
 use super::tables::{
-    FORMAT_KEY, decode_entry, decode_format, decode_record, decode_reference, decode_row, encode_row,
-    is_compressed_row, row_key, row_stream,
+    FORMAT_KEY, decode_entry, decode_format, decode_record, decode_reference, decode_row, encode_row, row_key,
+    row_stream,
 };
 use crate::features::tier::{Indexed, Object, ObjectId, Salvage};
 use crate::types::error::StorageError;
@@ -166,7 +166,7 @@ impl ExportVerifier {
 
     /// Verifies a record, and returns the part to store. Exports of earlier releases can include rows of removed streams, and
     /// trimmed bytes.
-    pub(super) fn admit(&mut self, Record { table, key, value }: &Record) -> Result<Needed, StorageError> {
+    pub(super) fn admit<'a>(&mut self, Record { table, key, value }: &'a Record) -> Result<Needed<'a>, StorageError> {
         match *table {
             _ if weir_mutant::is(Mutant::SkipRowInSnapshot) => {}
             STREAMS_TABLE => {
@@ -226,10 +226,10 @@ impl ExportVerifier {
         self.objects
     }
 
-    fn admit_row(&mut self, key: &[u8; 16], value: &[u8]) -> Result<Needed, StorageError> {
+    fn admit_row<'a>(&mut self, key: &[u8; 16], value: &'a [u8]) -> Result<Needed<'a>, StorageError> {
         let id = row_stream(key);
         let Some(stream) = self.incomplete.get_mut(&id) else {
-            return Ok(Needed::Rows(id, Vec::new()));
+            return Ok(Needed::Nothing);
         };
         let row = decode_row(key, value).map_err(|_| stream.error())?;
         for part in ranges::without(row.start..row.end(), &stream.freed) {
@@ -238,16 +238,11 @@ impl ExportVerifier {
             }
             stream.positions.start = ranges::skip(part.end, &stream.freed);
         }
-        // A plain row may be compressed now, as one from a backup point.
-        let needed = if row.overlaps(&stream.freed) || !is_compressed_row(value) {
-            Needed::Rows(id, row.without(&stream.freed))
-        } else {
-            Needed::All
-        };
+        let freed = stream.freed.clone();
         if stream.positions.start == stream.positions.end {
             self.incomplete.remove(&id);
         }
-        Ok(needed)
+        Ok(Needed::Row { id, row, freed })
     }
 
     /// Verifies that nothing is missing after the last chunk.
@@ -261,10 +256,15 @@ impl ExportVerifier {
 }
 
 /// What an import stores of a record.
-pub(super) enum Needed {
+pub(super) enum Needed<'a> {
     All,
-    /// These parts of a row, of the stream with this id.
-    Rows(u64, Vec<Row>),
+    Nothing,
+    /// The parts outside of the `freed` ranges, of a row of the stream with this id.
+    Row {
+        id: u64,
+        row: RowRef<'a>,
+        freed: Vec<Range<u64>>,
+    },
 }
 
 /// A stream whose rows or extents at `positions` are still to come, except for the `freed` ranges.

@@ -1,5 +1,7 @@
 //! Writes a memtable to the file as one transaction.
 
+use std::ops::Bound;
+
 use ::redb::{Database, Durability, WriteTransaction};
 use weir_protocol::Feature;
 
@@ -58,7 +60,8 @@ pub(super) fn write(
 ) -> Result<(), StorageError> {
     if !memtable.streams.is_empty() {
         let mut streams = transaction.open_table(STREAMS).map_err(fault)?;
-        for (name, record) in page_filling(memtable.streams.iter()) {
+        let records = Vec::from_iter(memtable.streams.sorted_from(Bound::Unbounded));
+        for (name, record) in page_filling(records.iter()) {
             let name = name.as_str();
             match record {
                 Some(record) => streams

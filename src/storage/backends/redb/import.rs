@@ -71,14 +71,26 @@ impl Import for RedbImport {
             End::Durable
         };
         let transaction = commit::begin(&self.file.database, end)?;
+        // It is opened at the first row, when the rules are known.
+        let mut writer = None;
         while let Some(record) = chunk::take(&mut piece)? {
             match self.verifier.admit(&record)? {
                 Needed::All => insert(&transaction, record.table, &record.key, &record.value)?,
-                Needed::Rows(id, rows) => {
-                    RowWriter::open(&transaction, self.verifier.rules)?.insert(id, &rows)?;
+                Needed::Nothing => {}
+                Needed::Row { id, row, freed } => {
+                    let rows = match &mut writer {
+                        Some(rows) => rows,
+                        None => writer.insert(RowWriter::open(&transaction, self.verifier.rules)?),
+                    };
+                    if row.overlaps(&freed) {
+                        rows.insert(id, &row.without(&freed))?;
+                    } else {
+                        rows.insert_encoded(id, &row, &record.value)?;
+                    }
                 }
             }
         }
+        drop(writer);
         self.file.commit(transaction)
     }
 

@@ -9,17 +9,20 @@ use ::redb::{ReadOnlyTable, ReadTransaction, ReadableTable as _};
 use super::fault;
 use super::freed::{Freed, last_start};
 use super::internals::containment::contain;
-use super::tables::{GARBAGE, ROWS, STREAMS, decode_record, decode_row, row_key, row_start, row_stream};
+use super::tables::{GARBAGE, ROWS, RowKey, STREAMS, decode_record, decode_row, row_key, row_start, row_stream};
 use crate::types::error::StorageError;
 
-type Key = [u8; 16];
-type Rows = ReadOnlyTable<&'static Key, &'static [u8]>;
+type Rows = ReadOnlyTable<&'static RowKey, &'static [u8]>;
 
 /// Called with each row's key and value until it breaks.
-type Visit<'a> = &'a mut dyn FnMut(&Key, &[u8]) -> ControlFlow<()>;
+type Visit<'a> = &'a mut dyn FnMut(&RowKey, &[u8]) -> ControlFlow<()>;
 
 /// Visits the rows after a key.
-pub(super) fn visit(transaction: &ReadTransaction, after: Option<Key>, visit: Visit<'_>) -> Result<(), StorageError> {
+pub(super) fn visit(
+    transaction: &ReadTransaction,
+    after: Option<RowKey>,
+    visit: Visit<'_>,
+) -> Result<(), StorageError> {
     let rows = transaction.open_table(ROWS).map_err(fault)?;
     let mut from = after.map_or(Bound::Unbounded, Bound::Excluded);
     loop {
@@ -42,7 +45,7 @@ pub(super) fn visit(transaction: &ReadTransaction, after: Option<Key>, visit: Vi
 fn visit_from(
     transaction: &ReadTransaction,
     rows: &Rows,
-    from: &mut Bound<Key>,
+    from: &mut Bound<RowKey>,
     visit: Visit<'_>,
 ) -> Result<(), StorageError> {
     let garbage = transaction.open_table(GARBAGE).map_err(fault)?;
@@ -53,7 +56,10 @@ fn visit_from(
             Bound::Included(key) | Bound::Excluded(key) => Some(key),
             Bound::Unbounded => None,
         };
-        for entry in rows.range::<&Key>((first.as_ref(), Bound::Unbounded)).map_err(fault)? {
+        for entry in rows
+            .range::<&RowKey>((first.as_ref(), Bound::Unbounded))
+            .map_err(fault)?
+        {
             let (key, value) = entry.map_err(fault)?;
             let key = key.value();
             let id = row_stream(key);
@@ -76,7 +82,7 @@ fn visit_from(
 }
 
 /// The stream id and the position from which on no payload was visited.
-fn first_unvisited(rows: &Rows, from: Bound<Key>) -> (u64, u64) {
+fn first_unvisited(rows: &Rows, from: Bound<RowKey>) -> (u64, u64) {
     match from {
         Bound::Unbounded => (0, 0),
         Bound::Included(key) => (row_stream(&key), row_start(&key)),

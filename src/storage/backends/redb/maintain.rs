@@ -256,7 +256,7 @@ fn compact(rows: &mut RowWriter<'_>, id: u64) -> Result<usize, StorageError> {
         if is_compressed_row(value.value()) && row.payload.len() >= COMPRESSED_ROW_BYTES / 2 {
             break;
         }
-        let row = row.slice(row.start..row.end());
+        let row = row.to_row();
         bytes += row.memory_bytes() as usize;
         small.push(row);
     }

@@ -11,8 +11,8 @@ use imbl::{OrdMap, OrdSet};
 use weir_protocol::producer::ProducerState;
 use weir_protocol::{StreamName, Timestamp};
 
+use super::changed_records::ChangedRecords;
 use super::early_rows::{self, Candidate};
-use crate::types::record::StreamRecord;
 use crate::types::reference::{ForkKey, Reference};
 use crate::types::row::Row;
 use crate::types::tier::Recalled;
@@ -36,7 +36,7 @@ const BULK_BYTES: u64 = 256 << 10;
 /// The merged [`Mutations`] of many batches, with the same fields.
 #[derive(Clone, Default)]
 pub(super) struct Memtable {
-    pub(super) streams: OrdMap<StreamName, Option<Arc<StreamRecord>>>,
+    pub(super) streams: ChangedRecords,
     /// By stream id, then by position.
     pub(super) rows: OrdMap<u64, OrdMap<u64, Arc<Row>>>,
     pub(super) producers: OrdMap<u64, OrdMap<Arc<str>, Option<ProducerState>>>,
@@ -65,7 +65,7 @@ impl Memtable {
     pub(super) fn merge(&mut self, mutations: Mutations) {
         for (name, record) in mutations.streams {
             let bytes = OVERHEAD_BYTES + name.as_str().len() as u64;
-            if self.streams.insert(name, record).is_none() {
+            if self.streams.insert(name, record) {
                 self.bytes += bytes;
             }
         }
@@ -138,9 +138,12 @@ impl Memtable {
     }
 
     /// Removes the rows that are [worth writing](early_rows) ahead of the other changes, and returns them. `None` if that would free
-    /// too little.
+    /// too little, or if the rules have changed, which say how rows are stored.
     pub(super) fn take_early_rows(&mut self) -> Option<Self> {
-        let records = self.streams.values().flatten();
+        if self.rules.is_some() {
+            return None;
+        }
+        let records = self.streams.existing();
         let closed = BTreeSet::from_iter(records.filter(|record| record.closed).map(|record| record.id));
         let candidates = self.rows.iter().map(|(id, rows)| Candidate {
             id: *id,

@@ -25,14 +25,14 @@ pub(super) struct MergedView<R> {
 
 impl<R: Lookup> Lookup for MergedView<R> {
     fn stream(&self, name: &StreamName) -> Result<Option<StreamRecord>, StorageError> {
-        match self.memtable.streams.get(name) {
+        match self.memtable.streams.get(name.as_str()) {
             Some(record) => Ok(record.as_deref().cloned()),
             None => self.lower.stream(name),
         }
     }
 
     fn shared_stream(&self, name: &StreamName) -> Result<Option<Arc<StreamRecord>>, StorageError> {
-        match self.memtable.streams.get(name) {
+        match self.memtable.streams.get(name.as_str()) {
             Some(record) => Ok(record.clone()),
             None => self.lower.shared_stream(name),
         }
@@ -124,7 +124,7 @@ impl<R: View> View for MergedView<R> {
             Some(after) => Bound::Excluded(after),
             None => Bound::Included(prefix),
         };
-        let memtable = self.memtable.streams.range::<_, str>((begin, Bound::Unbounded));
+        let memtable = self.memtable.streams.sorted_from(begin);
         let memtable = memtable.take_while(|(name, _)| name.as_str().starts_with(prefix));
         let changes = memtable.map(|(name, record)| (name.clone(), record.as_deref().cloned()));
         visit_merged(changes, |visit| self.lower.streams(prefix, after, visit), visit)

@@ -8,10 +8,12 @@
 //! | `replica` | the methods of [`Replication`] |
 //! | `store` | the memtables over the file; locks, flushes, checkpoints |
 //! | `memtable`, `merged_view` | applied changes that are not in the file yet, and reads through them |
+//! | `changed_records` | a memtable's records, by name and in order |
 //! | `early_rows` | which rows leave a full memtable before the next checkpoint |
 //! | `commit` | writing a memtable as one transaction |
 //! | `row_writer`, `uncompressed` | compressing rows as they are written; compressing those of earlier releases |
 //! | `tables`, `view` | the file's tables and values; reading them |
+//! | `recent_frames` | the rows that a thread has decompressed last |
 //! | `maintain`, `compaction_candidates` | removing garbage, joining small rows |
 //! | `freed` | trimmed or tiered ranges whose rows are still in the file |
 //! | `live_rows` | reading all rows that streams still need, past dead and damaged ones |
@@ -28,6 +30,7 @@
 //! | `tests/` | a store whose locks are held; the shared budget; cached reads; reclaiming, with crashes |
 
 pub mod catalog;
+mod changed_records;
 mod child;
 mod chunk;
 mod commit;
@@ -45,6 +48,7 @@ mod maintain;
 mod memtable;
 mod merged_view;
 mod patch;
+mod recent_frames;
 mod replica;
 mod row_writer;
 mod shrink;
@@ -68,21 +72,20 @@ pub use self::chunk::ExportVerifier;
 use self::commit::End;
 pub use self::files::{RealFiles, SparseFile, StoreFiles};
 use self::import::RedbImport;
-use self::internals::cached_read::CachedView;
 use self::internals::containment::contain;
 use self::internals::{backend, scrub};
 use self::store::{Snapshot, Store};
 use self::tables::{ENTRIES, FORMAT_KEY, META, decode_format, encode_format};
 use super::Backend;
 use crate::contract::{Import, Maintenance, Replication};
-use crate::rules;
+use crate::rules::{self, ShortRead};
 use crate::types::command::{Applied, Batch};
 use crate::types::damage::{Damage, Phase, ScrubCursor, Scrubbed};
 use crate::types::erasure::Erasure;
 use crate::types::error::StorageError;
 use crate::types::split::Ownership;
 use crate::types::version::RulesVersion;
-use crate::types::view::View;
+use crate::types::view::{Lookup, View};
 
 /// Options for opening a store.
 #[derive(Debug, Clone)]
@@ -164,13 +167,13 @@ impl RedbStorage {
         self.store.open().control.read(|| read(&self.store.snapshot()?))
     }
 
-    /// Like [`Self::serve`], but never waits for the disk. Faults are left to `serve`, which records damage.
+    /// Like [`Self::serve`], but only for a [`ShortRead`], and never waits for the disk. Faults are left to `serve`, which records damage.
     fn try_serve<T, E: AsFault>(
         &self,
         stream: &StreamName,
-        read: impl FnOnce(&Snapshot<CachedView>) -> Option<Result<T, E>>,
+        read: impl FnOnce(&dyn Lookup) -> Result<T, E>,
     ) -> Option<Result<T, E>> {
-        let result = self.store.try_read(read)?;
+        let result = self.store.try_read(|view| Some(read(&ShortRead::new(view))))?;
         self.require_ownership(Some(stream)).ok()?;
         if let Err(error) = &result
             && error.as_fault().is_some()

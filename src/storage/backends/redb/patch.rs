@@ -3,15 +3,15 @@
 use std::ops::ControlFlow;
 use std::sync::Weak;
 
-use ::redb::Table;
 use bytes::{Bytes, BytesMut};
 
 use super::commit::{self, End};
 use super::internals::containment::contain;
 use super::internals::scrub::stream_name;
+use super::row_writer::RowWriter;
 use super::store::Store;
-use super::tables::{ROWS, decode_row, row_key, row_start};
-use super::{chunk, fault, freed};
+use super::tables::{decode_row, row_key, row_start};
+use super::{chunk, freed};
 use crate::types::damage::{RowRange, continue_if};
 use crate::types::error::StorageError;
 
@@ -45,7 +45,7 @@ impl Store {
             return Ok(());
         }
         let transaction = commit::begin(&open.database, End::Lazy)?;
-        let mut rows = transaction.open_table(ROWS).map_err(fault)?;
+        let mut rows = RowWriter::open(&transaction, file.rules)?;
         contain(|| replace_rows(&mut rows, range, chunk))??;
         drop(rows);
         file.is_maintained = true;
@@ -54,23 +54,19 @@ impl Store {
     }
 }
 
-fn replace_rows(
-    rows: &mut Table<'_, &[u8; 16], &[u8]>,
-    range: &RowRange,
-    mut chunk: Bytes,
-) -> Result<(), StorageError> {
+fn replace_rows(rows: &mut RowWriter<'_>, range: &RowRange, mut chunk: Bytes) -> Result<(), StorageError> {
     let id = range.stream_id;
     let mut at = range.positions.start;
-    for key in freed::keys(rows, id, &range.positions)? {
+    for key in freed::keys(&rows.table, id, &range.positions)? {
         if row_start(&key) >= at {
-            freed::remove(rows, &key)?;
+            freed::remove(&mut rows.table, &key)?;
         }
     }
     while let Some(record) = chunk::take(&mut chunk)? {
         // The checksum covers the key, so this also rejects rows of another stream or position.
-        let key = row_key(id, at);
-        at = decode_row(&key, &record.value)?.end();
-        rows.insert(&key, &*record.value).map_err(fault)?;
+        let row = decode_row(&row_key(id, at), &record.value)?;
+        at = row.end();
+        rows.insert_encoded(id, &row, &record.value)?;
     }
     if at != range.positions.end {
         return Err(StorageError::Damaged(

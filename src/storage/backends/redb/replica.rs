@@ -15,9 +15,9 @@ use super::{RedbStorage, patch, shrink};
 use crate::backends::Backend as _;
 use crate::contract::{Caches, Export, PendingCheckpoint, RemoteForks, Replication, SplitViewer, StoreSpace, Viewer};
 use crate::features::split::{Size, SlotSet};
-use crate::features::tier::Blocks;
 use crate::features::tier::read::WithBlocks;
-use crate::rules;
+use crate::features::tier::{Blocks, BoundaryQuery, LocalBoundary, local_boundary};
+use crate::rules::{self, ShortRead};
 use crate::types::command::{Batch, Command};
 use crate::types::damage::RowRange;
 use crate::types::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
@@ -144,11 +144,23 @@ impl Caches for RedbStorage {
         max_bytes: u64,
         now: Moment,
     ) -> Option<Result<Described<ReadResult>, ReadError>> {
-        self.try_serve(name, |view| rules::read_if_short(view, name, from, max_bytes, now))
+        self.try_serve(name, |view| rules::read(view, name, from, max_bytes, now))
+    }
+
+    fn try_fetch(&self, range: &RemoteRange, from: Offset, max_bytes: u64) -> Option<Result<Fetched, ReadError>> {
+        self.try_serve(&range.source, |view| rules::fetch(view, range, from, max_bytes))
+    }
+
+    fn try_local_boundary(&self, query: &BoundaryQuery) -> Option<LocalBoundary> {
+        if query.bytes() > rules::SHORT_READ_BYTES {
+            return None;
+        }
+        self.store
+            .try_read(|view| local_boundary(&ShortRead::new(view), query).ok())
     }
 
     fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Described<StreamMetadata>, HeadError>> {
-        self.try_serve(name, |view| Some(rules::head(view, name, now)))
+        self.try_serve(name, |view| rules::head(view, name, now))
     }
 
     fn cache_bytes(&self) -> usize {

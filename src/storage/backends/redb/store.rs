@@ -538,7 +538,7 @@ impl Store {
         let layers = self.layers();
         let being_written = layers.immutable.iter().map(|immutable| &immutable.memtable);
         let mut memtables = std::iter::once(&layers.active).chain(being_written);
-        memtables.any(|memtable| memtable.streams.contains_key(name))
+        memtables.any(|memtable| memtable.streams.get(name).is_some())
     }
 
     /// See [`crate::contract::Caches::changed_streams`].

@@ -28,14 +28,16 @@ use ::redb::{TableDefinition, WriteTransaction};
 use bytes::{Buf, BufMut, Bytes};
 use weir_mutant::Mutant;
 
-use super::fault;
-use crate::types::compression::{Compressor, decompress};
+use super::{fault, recent_frames};
+use crate::types::compression::Compressor;
 use crate::types::error::StorageError;
-use crate::types::limits::MAX_ROW_BYTES;
 use crate::types::record::StreamRecord;
 use crate::types::reference::Reference;
 use crate::types::row::{PayloadRef, Row, RowHead, RowRef};
 use crate::types::version::RulesVersion;
+
+/// A stream's id and a position.
+pub(super) type RowKey = [u8; 16];
 
 pub(super) const STREAMS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("streams");
 pub(super) const ROWS: TableDefinition<'_, &[u8; 16], &[u8]> = TableDefinition::new(ROWS_NAME);
@@ -107,17 +109,22 @@ pub(super) fn row_start(key: &[u8; 16]) -> u64 {
 
 /// A row's value, without compression.
 pub(super) fn encode_row(key: &[u8; 16], row: &Row) -> Vec<u8> {
+    with_checksum(key, without_checksum(row))
+}
+
+/// A row's value, with compression. `None` unless that has half the size, as redb's page runs are powers of two.
+pub(super) fn compress_row(key: &[u8; 16], row: &Row, compressor: &mut Compressor) -> Option<Vec<u8>> {
+    let plain = without_checksum(row);
+    let frame = compressor.compress(&plain[4..])?;
+    (frame.len() <= plain.len() / 2).then(|| with_checksum(key, [&[0, 0, 0, 0, COMPRESSED], &frame[..]].concat()))
+}
+
+fn without_checksum(row: &Row) -> Vec<u8> {
     let mut value = Vec::with_capacity(16 + row.memory_bytes() as usize);
     value.put_u32_le(0);
     row.encode_head(&mut value);
     value.put_slice(&row.payload);
-    with_checksum(key, value)
-}
-
-/// The compressed form of a row's value. `None` unless that has half the size, as redb's page runs are powers of two.
-pub(super) fn compress_row(key: &[u8; 16], plain: &[u8], compressor: &mut Compressor) -> Option<Vec<u8>> {
-    let frame = compressor.compress(plain.get(4..)?)?;
-    (frame.len() <= plain.len() / 2).then(|| with_checksum(key, [&[0, 0, 0, 0, COMPRESSED], &frame[..]].concat()))
+    value
 }
 
 pub(super) fn is_compressed_row(value: &[u8]) -> bool {
@@ -147,7 +154,7 @@ pub(super) fn decode_row<'a>(key: &[u8; 16], value: &'a [u8]) -> Result<RowRef<'
 
 fn decode_row_body(body: &[u8]) -> Option<(RowHead, PayloadRef<'_>)> {
     if let [COMPRESSED, frame @ ..] = body {
-        let plain = decompress(frame, MAX_ROW_BYTES as u64)?;
+        let plain = recent_frames::decompress(frame)?;
         let head = RowHead::decode(&plain)?;
         let payload = PayloadRef::Decompressed {
             bytes: plain.slice(head.bytes..),
@@ -232,6 +239,7 @@ fn verified_body<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::limits::MAX_ROW_BYTES;
 
     fn compressed(key: &[u8; 16], payload_bytes: usize) -> Vec<u8> {
         let row = Row {
@@ -240,7 +248,7 @@ mod tests {
             lengths: [7].into_iter().collect(),
             payload: vec![b'a'; payload_bytes].into(),
         };
-        compress_row(key, &encode_row(key, &row), &mut Compressor::default()).unwrap()
+        compress_row(key, &row, &mut Compressor::default()).unwrap()
     }
 
     #[test]

@@ -7,10 +7,8 @@ use ::redb::{ReadTransaction, ReadableTable as _, ReadableTableMetadata as _, Ta
 use super::fault;
 use super::maintain::Budget;
 use super::row_writer::RowWriter;
-use super::tables::{ROWS, UNCOMPRESSED, decode_row, is_compressed_row, row_key, row_start, row_stream};
+use super::tables::{ROWS, RowKey, UNCOMPRESSED, decode_row, is_compressed_row, row_key, row_start, row_stream};
 use crate::types::error::StorageError;
-
-type Key = [u8; 16];
 
 /// Compressing this much counts as one removal, which bounds a step's CPU time if the rows are in the cache.
 const BYTES_PER_REMOVAL: usize = 4096;
@@ -25,7 +23,7 @@ pub(super) fn begin(transaction: &WriteTransaction) -> Result<(), StorageError> 
 }
 
 /// The key from which rows may be uncompressed.
-pub(super) fn first(transaction: &ReadTransaction) -> Result<Option<Key>, StorageError> {
+pub(super) fn first(transaction: &ReadTransaction) -> Result<Option<RowKey>, StorageError> {
     match transaction.open_table(UNCOMPRESSED) {
         Ok(table) => Ok(table.get(()).map_err(fault)?.map(|key| *key.value())),
         Err(TableError::TableDoesNotExist(_)) => Ok(None),
@@ -36,12 +34,12 @@ pub(super) fn first(transaction: &ReadTransaction) -> Result<Option<Key>, Storag
 /// Compresses rows from a key on, until the budget is spent. Returns the key to go on from, if any is left.
 pub(super) fn compress(
     rows: &mut RowWriter<'_>,
-    mut from: Key,
+    mut from: RowKey,
     budget: &mut Budget,
-) -> Result<Option<Key>, StorageError> {
+) -> Result<Option<RowKey>, StorageError> {
     while !budget.is_spent() {
         let keys = (Bound::Included(&from), Bound::Unbounded);
-        let next = rows.table.range::<&Key>(keys).map_err(fault)?.next();
+        let next = rows.table.range::<&RowKey>(keys).map_err(fault)?.next();
         let Some((entry_key, value)) = next.transpose().map_err(fault)? else {
             return Ok(None);
         };
@@ -49,11 +47,11 @@ pub(super) fn compress(
         let bytes = value.value().len();
         // A damaged row is left to reads and scrubs, which have it repaired.
         let row = (!is_compressed_row(value.value())).then(|| decode_row(&key, value.value()).ok());
-        let row = row.flatten().map(|row| row.slice(row.start..row.end()));
+        let row = row.flatten().map(|row| row.to_row());
         drop((entry_key, value));
         let id = row_stream(&key);
         // The first part replaces the row, whose key it has.
-        let stored_bytes = match row.and_then(|row| rows.compress(id, &row)) {
+        let stored_bytes = match row.and_then(|row| rows.compress(id, &row.as_ref())) {
             Some(parts) => rows.insert_stored(&parts)?,
             None => bytes as u64,
         };

@@ -34,6 +34,11 @@ impl BoundaryQuery {
             until: positions.end,
         }
     }
+
+    /// The size of its range.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.until.saturating_sub(self.from)
+    }
 }
 
 /// The result of a [`BoundaryQuery`].

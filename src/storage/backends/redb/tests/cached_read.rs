@@ -6,6 +6,7 @@ use super::may_block::{append, append_bytes, create, open};
 use crate::backends::redb::internals::cached_read::SKIPPED_AFTER_MISS;
 use crate::backends::redb::{RedbOptions, RedbStorage};
 use crate::contract::{Maintenance as _, Queries as _, Storage as _};
+use crate::features::tier::BoundaryQuery;
 use crate::types::moment::Moment;
 
 fn name() -> StreamName {
@@ -75,4 +76,24 @@ fn cached_read_uses_only_memtables_while_redb_may_write() {
     assert_eq!(try_read(&store, 0), Some(110));
     append(&store);
     assert_eq!(try_read(&store, 110), None, "a long read");
+}
+
+#[test]
+fn cached_read_takes_a_page_far_from_the_tail_but_no_large_message() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir);
+    create(&store);
+    append_bytes(&store, 100);
+    append(&store);
+    let replica = store.replica().unwrap();
+    let page = |position| {
+        let from = ReadFrom::At(Offset::new(position).unwrap());
+        let result = replica.try_read(&name(), from, 100, Moment::default())?;
+        Some(result.unwrap().stored_bytes())
+    };
+    assert_eq!([0, 100].map(page), [Some(100), None]);
+    let id = store.head(&name(), Moment::default()).unwrap().incarnation.id;
+    let boundary = |positions| replica.try_local_boundary(&BoundaryQuery::new(&name(), id, positions));
+    assert_eq!(boundary(50..200).unwrap().position, Some(100));
+    assert_eq!(boundary(50..1 << 20), None);
 }
