@@ -29,7 +29,7 @@ const CONCURRENT_GROUPS: u64 = 16;
 /// A list reads several groups at a time only within one part in so many of the working memory. It may wait long for one of them.
 const MEMORY_PARTS: u64 = 4;
 
-/// Reads a whole page from every group, and returns the first streams of all.
+/// Reads from every group, and returns the first streams of all.
 pub(crate) async fn page(
     client: &Client,
     router: &Router,
@@ -72,34 +72,84 @@ async fn by_name(
     consistency: Consistency,
     concurrency: usize,
 ) -> Result<ListPage, Fault> {
-    let page = |group: Arc<Group>| async move {
-        match filter {
-            ListFilter::Level(bytes) => group.reader.list_level(client, request, *bytes, consistency).await,
-            _ => {
-                group
-                    .reader
-                    .list(client, request.clone(), consistency, &mut MemoryPermit::default())
-                    .await
+    let read_all = |groups: Vec<Arc<Group>>| async move {
+        let read_parts = |limit: &dyn Fn(&Group) -> usize| {
+            let limits = Vec::from_iter(groups.iter().map(|group| (Arc::clone(group), limit(group))));
+            let part = move |(group, limit): (Arc<Group>, usize)| async move {
+                let request = ListRequest {
+                    limit,
+                    ..request.clone()
+                };
+                let permit = &mut MemoryPermit::default();
+                match filter {
+                    ListFilter::Level(bytes) => group.reader.list_level(client, &request, *bytes, consistency).await,
+                    _ => group.reader.list(client, request, consistency, permit).await,
+                }
+            };
+            let parts = stream::iter(limits).map(part).buffer_unordered(concurrency);
+            parts.try_fold(Merged::default(), |merged, part| {
+                ready(Ok(merged.with(part, request.limit, filter)))
+            })
+        };
+        // Every group has the folders of a level.
+        if !matches!(filter, ListFilter::Level(_)) {
+            let shares = read_parts(&|group| likely_share(request.limit, slots_of(router, group)));
+            let merged = shares.await?;
+            if merged.is_complete(request.limit) {
+                return Ok(merged.page);
             }
         }
+        let pages = read_parts(&|_| request.limit);
+        Ok(pages.await?.page)
     };
-    let merge = |mut all: ListPage, page: ListPage| {
-        all.streams.extend(page.streams);
+    router.on_all(client, consistency, read_all).await
+}
+
+fn slots_of(router: &Router, group: &Group) -> usize {
+    let table = router.context().routing.now();
+    table.slots.iter().filter(|id| **id == group.id()).count()
+}
+
+/// How many streams of a page a group with so many slots hardly ever exceeds: the mean, and four standard deviations.
+fn likely_share(limit: usize, slots: usize) -> usize {
+    let mean = limit.saturating_mul(slots) / usize::from(SLOTS);
+    limit.min(mean.saturating_add(4 * mean.isqrt() + 4))
+}
+
+/// The first streams of several groups' pages.
+#[derive(Default)]
+struct Merged {
+    page: ListPage,
+    /// The first name at which a group's page was cut off. That group may have any of the later ones.
+    first_cut: Option<StreamName>,
+}
+
+impl Merged {
+    fn with(mut self, part: ListPage, limit: usize, filter: &ListFilter) -> Self {
+        if part.more {
+            let last = part.streams.last().map(|stream| stream.name.clone());
+            self.first_cut = self.first_cut.into_iter().chain(last).min();
+        }
+        let all = &mut self.page;
+        all.streams.extend(part.streams);
         all.streams.sort_by(|left, right| left.name.cmp(&right.name));
         // A folder's streams are spread over the groups. An eventual list may find a stream in a parent that lags, and in its child.
         all.streams.dedup_by(|next, first| {
             let folder = filter.folder(first.name.as_str());
             next.name == first.name || folder.is_some_and(|folder| next.name.as_str().starts_with(folder))
         });
-        all.more |= page.more || all.streams.len() > request.limit;
-        all.streams.truncate(request.limit);
-        ready(Ok(all))
-    };
-    let read_all = |groups: Vec<Arc<Group>>| {
-        let pages = stream::iter(groups).map(page).buffer_unordered(concurrency);
-        pages.try_fold(ListPage::default(), merge)
-    };
-    router.on_all(client, consistency, read_all).await
+        all.more |= part.more || all.streams.len() > limit;
+        all.streams.truncate(limit);
+        self
+    }
+
+    /// Whether whole pages of all groups would have given the same.
+    fn is_complete(&self, limit: usize) -> bool {
+        let streams = &self.page.streams;
+        let is_before =
+            |cut: &StreamName| streams.len() == limit && streams.last().is_none_or(|last| last.name <= *cut);
+        self.first_cut.as_ref().is_none_or(is_before)
+    }
 }
 
 async fn updated(
@@ -112,15 +162,7 @@ async fn updated(
 ) -> Result<ListPage, Fault> {
     let part = |group: Arc<Group>| async move {
         // Names spread evenly, so a refusal costs about the limit, however many groups there are.
-        let slots = router
-            .context()
-            .routing
-            .now()
-            .slots
-            .iter()
-            .filter(|id| **id == group.id())
-            .count();
-        let budget = MAX_SCANNED_STREAMS * slots as u64 / u64::from(SLOTS) + BUDGET_MARGIN;
+        let budget = MAX_SCANNED_STREAMS * slots_of(router, &group) as u64 / u64::from(SLOTS) + BUDGET_MARGIN;
         match group
             .reader
             .list_updated(client, request, updated_at, budget, consistency)
@@ -200,4 +242,15 @@ async fn fork(
     };
     let is_fork = metadata.fork.as_ref().is_some_and(|(forked, _)| forked == source);
     Ok(is_fork.then_some(StreamSummary { name, metadata }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn share_is_a_small_part_of_a_large_page() {
+        let share = |limit, groups| likely_share(limit, usize::from(SLOTS) / groups);
+        assert_eq!([share(1000, 1), share(1000, 16), share(3, 16)], [1000, 94, 3]);
+    }
 }
