@@ -76,6 +76,26 @@ async fn json_messages_are_counted_only_beyond_max_read_bytes() {
     }
 }
 
+#[tokio::test]
+async fn json_messages_are_counted_only_near_the_tail() {
+    let front = Front::with(Settings {
+        max_read_bytes: 50_000,
+        response_limit: ResponseLimit::Auto,
+        ..Settings::default()
+    });
+    front.create("s", JSON, &format!("[{}1]", "1,".repeat(239_999))).await;
+    let mut target = path("s");
+    for messages in [25_000, 25_000, 100_000, 90_000] {
+        let response = front.get(&target).await;
+        assert_eq!(
+            serde_json::from_slice::<Vec<u8>>(&response.body).unwrap().len(),
+            messages
+        );
+        assert_eq!(response.header("stream-up-to-date") == "true", messages == 90_000);
+        target = format!("{}?offset={}", path("s"), response.header("stream-next-offset"));
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn only_persistent_failure_aborts_body() {
     let front = Front::new();

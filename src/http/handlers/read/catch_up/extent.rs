@@ -70,17 +70,19 @@ pub(super) async fn of(
     let start = first.start.position();
     let first_end = first.next_offset.position();
     let tail = stream.next_offset.position();
-    let mut limit = start.saturating_add(limits.max_bytes);
-    if let Some(tail_end) = tail_end {
-        limit = limit.min(tail_end.end.position());
-    }
-    let limit = limit.clamp(first_end, tail);
+    let goal = tail_end.map_or(tail, |tail_end| tail_end.end.position());
+    let mut limit = goal.min(start.saturating_add(limits.max_bytes)).clamp(first_end, tail);
     let uncounted = start.saturating_add(limits.uncounted_bytes);
     // The metadata does not count inherited messages.
     let inherits = stream.fork.as_ref().is_some_and(|(_, base)| first.start < *base);
-    let max_messages = limits
+    let mut max_messages = limits
         .max_messages
         .filter(|most| limit > uncounted && (inherits || stream.message_count > *most));
+    // Counting reads the messages a second time. That pays only for a client that may need no further response.
+    if max_messages.is_some_and(|most| limit < goal || likely_messages(&stream, goal - start) > 2 * most) {
+        limit = uncounted.max(first_end);
+        max_messages = None;
+    }
 
     let reader = IncarnationReader {
         app,
@@ -119,6 +121,17 @@ pub(super) async fn of(
         closed: tail_end.map_or(stream.closed, |tail_end| tail_end.closed),
         ..*first
     })
+}
+
+/// How many messages of the stream's average size have so many bytes.
+fn likely_messages(stream: &StreamMetadata, bytes: u64) -> u64 {
+    let base = stream.fork.as_ref().map_or(0, |(_, base)| base.position());
+    let average = stream
+        .next_offset
+        .position()
+        .saturating_sub(base)
+        .checked_div(stream.message_count);
+    average.and_then(|average| bytes.checked_div(average)).unwrap_or(0)
 }
 
 /// The end of the last message that `fits` and precedes any damage.
