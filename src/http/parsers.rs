@@ -19,7 +19,7 @@ pub type BulkItem = (Option<StreamName>, Method, HeaderMap, Bytes);
 pub fn bulk(body: &[u8]) -> Result<Vec<BulkItem>, (StatusCode, String)> {
     let items = parse::items(body).map_err(refusal)?.into_iter();
     Ok(items
-        .map(|item| (item.name.ok(), item.method, item.headers, item.body))
+        .map(|item| (item.name.ok(), item.method, item.headers.to_map(), item.body))
         .collect())
 }
 

@@ -133,6 +133,17 @@ impl Incoming {
         }
     }
 
+    /// The body of an item of a bulk request, which has arrived with that.
+    pub(crate) fn of_item(bytes: Bytes) -> Self {
+        Self {
+            body: bytes.into(),
+            announced: None,
+            received_bytes: 0,
+            expects_continue: false,
+            is_h2: false,
+        }
+    }
+
     /// Whether the request is known to have no body.
     pub(crate) fn is_empty(&self) -> bool {
         self.announced == Some(0) || self.body.is_end_stream()

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use http::Extensions;
 use weir_auth::{Login, Right};
 use weir_budget::{Client, Governor, Kind, Pool, Reservation};
 use weir_protocol::Fault;
@@ -99,11 +98,11 @@ impl Gate {
     }
 
     /// Refuses an append if the node is overloaded. `None` while there are too few writes for that.
-    pub(crate) fn admit_append(&self, client: &Client, request: &Extensions) -> Result<Option<Admitted<'_>>, Fault> {
+    pub(crate) fn admit_append(&self, client: &Client, peer: Option<&Peer>) -> Result<Option<Admitted<'_>>, Fault> {
         if self.writes.used() < WATCHED_FROM {
             return Ok(None);
         }
-        let has_left = || Peer::of(request).is_some_and(Peer::has_closed);
+        let has_left = || peer.is_some_and(Peer::has_closed);
         self.overload.admit(client, has_left).map(Some)
     }
 

@@ -11,7 +11,7 @@ use weir_protocol::{
 };
 use weir_subscription::Refusal;
 
-use super::Fields;
+use super::fields::{Field, Fields};
 use crate::request;
 use crate::response::problem::{Code, Problem};
 
@@ -106,10 +106,9 @@ pub(crate) fn of_subscription(method: &Method, headers: &HeaderMap) -> Result<Cr
 
 /// The first conditional header in the request, other than `supported` with the value `*`.
 fn first_unsupported(headers: Fields<'_>, supported: &HeaderName) -> Option<&'static str> {
-    CONDITIONS.into_iter().find(|name| {
-        headers
-            .values(name)
-            .is_some_and(|mut values| *name != supported.as_str() || values.any(|value| value != "*"))
+    CONDITIONS.into_iter().find(|name| match headers.get(name) {
+        Field::Absent => false,
+        field => *name != supported.as_str() || field != Field::Text("*"),
     })
 }
 

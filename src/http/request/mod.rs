@@ -6,21 +6,24 @@
 //! | `alias` | the second root of all streams |
 //! | `roots` | the paths that have a `__ds` of their own |
 //! | `public_url` | the address under which clients know the server |
+//! | `fields` | the headers of a request, or of an item of a bulk request |
 //! | `conditions` | what `If-Match` and other conditional headers mean for writes |
 
 pub(crate) mod alias;
 pub(crate) mod conditions;
+pub(crate) mod fields;
 pub(crate) mod public_url;
 pub(crate) mod roots;
 pub(crate) mod route;
 
 use std::borrow::Cow;
 
-use http::header::ValueIter;
-use http::{HeaderMap, HeaderValue, Uri};
+use http::{HeaderMap, Uri};
 use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::{Consistency, StreamName, headers};
 
+use self::fields::Field;
+pub(crate) use self::fields::Fields;
 use crate::response::problem::{Code, Problem};
 
 /// The stream that the path names.
@@ -39,80 +42,26 @@ pub(crate) fn name_below(root: &str, uri: &Uri) -> Result<StreamName, Problem> {
     Ok(StreamName::from_url_path(raw)?)
 }
 
-/// A request's headers, for many lookups. Most names are absent, and a bit filter rules them out without hashing.
-#[derive(Clone, Copy)]
-pub(crate) struct Fields<'a> {
-    headers: &'a HeaderMap,
-    /// Has the [`bit`] of every name.
-    filter: u64,
-}
-
-/// The factor keeps the headers that most clients send apart from those of the protocol.
-#[inline(always)]
-fn bit(name: &str) -> u64 {
-    1 << ((name.len() * 25 + usize::from(name.bytes().next().unwrap_or_default())) % 64)
-}
-
-impl<'a> From<&'a HeaderMap> for Fields<'a> {
-    fn from(headers: &'a HeaderMap) -> Self {
-        let filter = headers.keys().fold(0, |filter, name| filter | bit(name.as_str()));
-        Self { headers, filter }
-    }
-}
-
-impl<'a> Fields<'a> {
-    /// The values of a header, unless it is absent. The name must be in lower case.
-    #[inline(always)]
-    pub(crate) fn values(self, name: &str) -> Option<ValueIter<'a, HeaderValue>> {
-        if self.filter & bit(name) == 0 {
-            return None;
-        }
-        self.find(name)
-    }
-
-    fn find(self, name: &str) -> Option<ValueIter<'a, HeaderValue>> {
-        let header_name = self.headers.keys().find(|key| key.as_str() == name)?;
-        Some(self.headers.get_all(header_name).into_iter())
-    }
-}
-
 /// A header's value as text. Repeated headers and bytes outside printable ASCII are refused.
 #[inline(always)]
 pub(crate) fn header<'a>(headers: impl Into<Fields<'a>>, name: &'static str) -> Result<Option<&'a str>, Problem> {
-    match headers.into().values(name) {
-        Some(values) => only_text(values, name),
-        None => Ok(None),
+    match headers.into().get(name) {
+        Field::Absent => Ok(None),
+        Field::Text(text) => Ok(Some(text)),
+        Field::Repeated => Err(invalid_header(name, "was sent more than once")),
+        Field::NotText => Err(invalid_header(name, "has characters outside printable ASCII")),
     }
 }
 
-fn only_text<'a>(mut values: ValueIter<'a, HeaderValue>, name: &str) -> Result<Option<&'a str>, Problem> {
-    let Some(value) = values.next() else {
-        return Ok(None);
-    };
-    if values.next().is_some() {
-        return Err(Problem::new(
-            Code::InvalidHeader,
-            format!("{name} was sent more than once"),
-        ));
-    }
-    value.to_str().map(Some).map_err(|_| {
-        Problem::new(
-            Code::InvalidHeader,
-            format!("{name} has characters outside printable ASCII"),
-        )
-    })
+#[cold]
+fn invalid_header(name: &str, cause: &str) -> Problem {
+    Problem::new(Code::InvalidHeader, format!("{name} {cause}"))
 }
 
 /// Whether `Stream-Closed` is `true`, in any case. Any other value counts as absent and is never an error (protocol
 /// section 4.1). The same holds for a repeated header.
 pub(crate) fn stream_closed<'a>(headers: impl Into<Fields<'a>>) -> bool {
-    headers
-        .into()
-        .values(headers::STREAM_CLOSED)
-        .is_some_and(|mut values| match (values.next(), values.next()) {
-            (Some(value), None) => value.as_bytes().eq_ignore_ascii_case(b"true"),
-            _ => false,
-        })
+    matches!(headers.into().get(headers::STREAM_CLOSED), Field::Text(text) if text.eq_ignore_ascii_case("true"))
 }
 
 /// Whether an append is marked as a snapshot.

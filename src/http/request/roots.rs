@@ -75,6 +75,11 @@ impl Roots {
         })
     }
 
+    /// Whether a name is a control path below a root.
+    pub(crate) fn is_reserved(&self, name: &StreamName) -> bool {
+        !self.0.is_empty() && self.control_path(&name.to_url_path()).is_some()
+    }
+
     /// Splits a percent-encoded path below the stream root into a root and a control path, if it is one.
     pub(crate) fn control_path<'a>(&self, path: &'a str) -> Option<(Root, &'a str)> {
         if self.0.is_empty() {

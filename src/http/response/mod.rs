@@ -45,7 +45,7 @@ const TRUE: HeaderValue = HeaderValue::from_static("true");
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 /// Capacity for the headers of any response, including those of `middleware` and hyper, so that the map never grows.
-pub(crate) const HEADERS: usize = 16;
+const HEADERS: usize = 16;
 
 const TEXT_BLOCK_BYTES: usize = 2048;
 const USUAL_TEXT_BYTES: usize = 128;
@@ -87,7 +87,8 @@ fn insert(headers: &mut HeaderMap, name: HeaderName, value: &impl Display) {
     insert_written(headers, name, |texts| write!(texts, "{value}"));
 }
 
-fn insert_ascii(headers: &mut HeaderMap, name: HeaderName, text: &[u8]) {
+/// Sets a header to a text that is printable ASCII.
+pub(crate) fn insert_ascii(headers: &mut HeaderMap, name: HeaderName, text: &[u8]) {
     insert_written(headers, name, |texts| {
         texts.extend_from_slice(text);
         Ok(())

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use axum::body::{Body, HttpBody as _};
 use axum::response::{IntoResponse as _, Response};
 use http::request::Parts;
-use http::{HeaderMap, Request, StatusCode, Version};
+use http::{Request, StatusCode, Version};
 use weir_auth::Login;
-use weir_budget::{Client, OverBudget};
-use weir_protocol::{Fault, headers};
+use weir_budget::{Client, OverBudget, Reservation};
+use weir_protocol::{Fault, StreamName, headers};
 
 use super::dispatch::dispatch;
 use super::front_end::FrontEnd;
@@ -24,12 +24,15 @@ use crate::authentication::session::Session;
 use crate::connection::http::H2_STREAM_WINDOW_BYTES;
 use crate::connection::peer::{Network, Peer};
 use crate::handlers::subscriptions;
-use crate::handlers::write::writer_timeout;
+use crate::handlers::write::receipt::Receipt;
+use crate::handlers::write::{append, writer_timeout};
 use crate::observe::metrics::Operation;
 use crate::observe::note_login;
+use crate::request::Fields;
 use crate::request::route::{Access, Route};
 use crate::response::body_error::BodyError;
 use crate::response::envelope::ControlError;
+use crate::response::problem::Problem;
 use crate::response::reason::Reason;
 use crate::state::App;
 
@@ -66,13 +69,42 @@ impl FrontEnd {
         self.admit_and_handle(client, caller, call).await
     }
 
-    /// Serves an item of a bulk request, for the client that has sent that.
+    /// Serves a read that is an item of a bulk request, for the client that has sent that.
     pub(super) async fn serve_item(&self, client: &Client, login: Option<&Arc<Login>>, call: &mut Call) -> Response {
-        let caller = match login {
-            Some(login) => caller_of(&call.route, &call.parts.headers, Arc::clone(login)),
-            None => Caller::Public,
-        };
+        let caller = caller_of_item(&call.route, (&call.parts.headers).into(), login);
         self.admit_and_handle(client.clone(), Ok(caller), call).await
+    }
+
+    /// As [`Self::serve_item`], for an append. It takes the same steps, but needs no URL, map of headers or response.
+    pub(super) async fn append_item(
+        &self,
+        client: &Client,
+        login: Option<&Arc<Login>>,
+        name: &StreamName,
+        fields: Fields<'_>,
+        body: &mut Incoming,
+    ) -> Result<Receipt, Box<Response>> {
+        let appended = async {
+            let _place = self.common.gate.admit(&Applicant {
+                client,
+                work: Work::Write,
+                is_stranger: false,
+                login: login.map(Arc::as_ref),
+                connection: None,
+            })?;
+            let mut app = App::new(&self.common, client.clone());
+            if let Some(logins) = &self.logins {
+                let caller = caller_of_item(&Route::Append, fields, login);
+                let session = Session::open(logins, &self.common.clock, caller, client)?;
+                self.begin_session(&mut app, session, None).await?;
+            }
+            append::append(&app, name, fields, None, body).await
+        };
+        let refusal = match appended.await {
+            Ok(receipt) => return Ok(receipt),
+            Err(problem) => Box::pin(self.paced(client, problem.into_response())),
+        };
+        Err(Box::new(refusal.await))
     }
 
     /// Identifies the caller by the request's head.
@@ -88,7 +120,7 @@ impl FrontEnd {
                 let login = login::authenticate(&logins.policies, &*self.common.clock, request);
                 let login = login.map_err(|problem| Box::new(route.refuse(problem)))?;
                 note_login(&request.extensions, &login);
-                Ok(caller_of(route, &request.headers, Arc::new(login)))
+                Ok(caller_of(route, (&request.headers).into(), Arc::new(login)))
             }
             (Access::Public, _) | (Access::Login, None) => Ok(Caller::Public),
         }
@@ -185,18 +217,31 @@ impl FrontEnd {
         let over_budget = |error: OverBudget| Box::new(route.refuse(BodyError::from(error).into()));
         let buffered = unread_bytes(parts, body).map(|bytes| self.common.gate.bodies.try_reserve(&app.client, bytes));
         let mut buffered = buffered.transpose().map_err(over_budget)?;
+        let unread = buffered.as_mut().map(|memory| (body, memory));
+        let begun = self.begin_session(app, session, unread).await;
+        begun.map_err(|problem| Box::new(route.refuse(problem)))
+    }
+
+    /// Waits for as long as the limits delay the request, and restricts `app` to its login. Meanwhile it receives an `unread` body
+    /// into that one's memory.
+    async fn begin_session(
+        &self,
+        app: &mut App,
+        session: Session,
+        unread: Option<(&mut Body, &mut Reservation)>,
+    ) -> Result<(), Problem> {
         if let Some(delay) = session.delay() {
             // A shutdown ends the wait, so that the write is not lost.
             let wait = Box::pin(tokio::time::timeout(delay, self.common.shutdown.fired()));
-            if let Some(memory) = &mut buffered {
+            if let Some((body, memory)) = unread {
                 let received = Box::pin(read_ahead(body, memory, self.common.settings.max_body_bytes, wait));
-                received.await.map_err(over_budget)?;
+                received.await.map_err(BodyError::from)?;
             } else {
                 let _ = wait.await;
             }
         }
         if let Some(lease) = &self.common.token_lease {
-            lease.check(session.login()).await.map_err(refuse)?;
+            lease.check(session.login()).await?;
         }
         app.restrict_to(session);
         Ok(())
@@ -235,17 +280,16 @@ fn unread_bytes(request: &Parts, body: &Body) -> Option<u64> {
 }
 
 /// How a request with this login counts against the limits.
-fn caller_of(route: &Route, request: &HeaderMap, login: Arc<Login>) -> Caller {
+fn caller_of(route: &Route, request: Fields<'_>, login: Arc<Login>) -> Caller {
     match route {
         Route::Bulk => Caller::Bulk(login),
-        _ if is_producer(route, request) => Caller::Producer(login),
+        Route::Append if request.has(headers::PRODUCER_ID) => Caller::Producer(login),
         // Delayed writes use up the limit, so a keep-alive that could be refused would never get a turn.
-        Route::Append if matches!(writer_timeout::is_keep_alive(request.into()), Ok(true)) => Caller::Producer(login),
+        Route::Append if matches!(writer_timeout::is_keep_alive(request), Ok(true)) => Caller::Producer(login),
         _ => Caller::Client(login),
     }
 }
 
-/// Whether the request is a write of an idempotent producer.
-fn is_producer(route: &Route, request: &HeaderMap) -> bool {
-    matches!(route, Route::Append) && request.contains_key(headers::PRODUCER_ID)
+fn caller_of_item(route: &Route, item: Fields<'_>, login: Option<&Arc<Login>>) -> Caller {
+    login.map_or(Caller::Public, |login| caller_of(route, item, Arc::clone(login)))
 }

@@ -3,25 +3,25 @@
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use http::StatusCode;
 use http::request::Parts;
-use http::{HeaderMap, StatusCode};
 use weir_budget::Reservation;
 use weir_protocol::validity::prior_failure;
 use weir_protocol::{
-    Append, Appended, Consistency, ContentType, Offset, Payload, ProducerHeaders, StreamName, StreamSeq, WriteOptions,
-    headers,
+    Append, Consistency, ContentType, Offset, Payload, ProducerHeaders, StreamName, StreamSeq, WriteOptions, headers,
 };
 
+use super::receipt::Receipt;
 use super::{framing, retention, trim, writer_timeout};
 use crate::admission::body::Incoming;
+use crate::connection::peer::Peer;
 use crate::request::{self, Fields, conditions};
-use crate::response;
 use crate::response::problem::{Code, Problem};
 use crate::state::{App, bodies};
 
 pub(crate) async fn handle(app: &App, parts: &mut Parts, body: Body) -> Response {
     let mut body = Incoming::new(parts, body);
-    match append(app, parts, &mut body).await {
+    match append_or_trim(app, parts, &mut body).await {
         Ok(response) => response,
         Err(problem) => {
             body.linger();
@@ -30,31 +30,58 @@ pub(crate) async fn handle(app: &App, parts: &mut Parts, body: Body) -> Response
     }
 }
 
-async fn append(app: &App, parts: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
+async fn append_or_trim(app: &App, parts: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let name = request::stream_name(&parts.uri)?;
-    let result = match append_to(app, &name, parts, body).await {
-        // A writer that lost to another one gets the stream's tail, so that it can continue reading from there.
-        Err(problem) if problem.is(Code::StreamSeqRegression) => {
-            let stream = app.streams().head(&app.client, &name, Consistency::Linearizable).await;
-            Err(match stream {
-                Ok(stream) => problem.with_text(headers::STREAM_NEXT_OFFSET, &stream.next_offset),
-                Err(_) => problem,
-            })
-        }
+    let fields = Fields::from(&parts.headers);
+    if fields.has(headers::WEIR_TRIM_BEFORE) {
         // Boxed, so that it does not enlarge the future of every append.
-        Err(problem) if problem.is(Code::StreamClosed) => {
-            Err(Box::pin(writer_timeout::explain_close(app, &name, problem)).await)
-        }
-        Err(problem) if parts.headers.contains_key(headers::PRODUCER_ID) => Err(problem.for_producer()),
-        result => result,
+        let trimmed = Box::pin(trim::handle(app, &name, &parts.headers, body)).await;
+        return trimmed.map_err(|problem| for_writer(problem, &name, fields));
+    }
+    let receipt = append(app, &name, fields, Peer::of(&parts.extensions), body).await?;
+    Ok(receipt.respond(std::mem::take(&mut parts.headers)))
+}
+
+/// Checks and stores an append, whether it is a request or an item of one.
+pub(crate) async fn append(
+    app: &App,
+    name: &StreamName,
+    fields: Fields<'_>,
+    peer: Option<&Peer>,
+    body: &mut Incoming,
+) -> Result<Receipt, Problem> {
+    let problem = match check_and_store(app, name, fields, peer, body).await {
+        Ok(receipt) => return Ok(receipt),
+        // Boxed, so that it does not enlarge the future of every append.
+        Err(problem) => Box::pin(with_stream_state(app, name, problem)),
     };
-    result.map_err(|problem| with_producer_sequence(problem, &parts.headers).about(&name))
+    Err(for_writer(problem.await, name, fields))
+}
+
+async fn with_stream_state(app: &App, name: &StreamName, problem: Problem) -> Problem {
+    if problem.is(Code::StreamClosed) {
+        return writer_timeout::explain_close(app, name, problem).await;
+    }
+    // A writer that lost to another one gets the stream's tail, so that it can continue reading from there.
+    if problem.is(Code::StreamSeqRegression)
+        && let Ok(stream) = app.streams().head(&app.client, name, Consistency::Linearizable).await
+    {
+        return problem.with_text(headers::STREAM_NEXT_OFFSET, &stream.next_offset);
+    }
+    problem
+}
+
+fn for_writer(mut problem: Problem, name: &StreamName, fields: Fields<'_>) -> Problem {
+    if fields.has(headers::PRODUCER_ID) {
+        problem = problem.for_producer();
+    }
+    with_producer_sequence(problem, fields).about(name)
 }
 
 /// Official clients take every 409 for a gap in a producer's sequence. Without these headers they wait for earlier
 /// batches, which are done, and send the refused one again for ever. With them, their `flush` fails.
-fn with_producer_sequence(problem: Problem, headers: &HeaderMap) -> Problem {
-    let sequence = request::header(headers, headers::PRODUCER_SEQ).ok().flatten();
+fn with_producer_sequence(problem: Problem, fields: Fields<'_>) -> Problem {
+    let sequence = request::header(fields, headers::PRODUCER_SEQ).ok().flatten();
     let sequence = sequence.and_then(|text| text.parse::<u64>().ok());
     let is_other_conflict = problem.status() == StatusCode::CONFLICT && !problem.is(Code::ProducerGap);
     match sequence {
@@ -65,15 +92,14 @@ fn with_producer_sequence(problem: Problem, headers: &HeaderMap) -> Problem {
     }
 }
 
-async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
-    let fields = Fields::from(&parts.headers);
+async fn check_and_store(
+    app: &App,
+    name: &StreamName,
+    fields: Fields<'_>,
+    peer: Option<&Peer>,
+    body: &mut Incoming,
+) -> Result<Receipt, Problem> {
     writer_timeout::refuse_start(fields)?;
-    if let Some(before) = request::header(fields, headers::WEIR_TRIM_BEFORE)? {
-        request::refuse_snapshot(fields)?;
-        writer_timeout::refuse_keep_alive(fields)?;
-        // Boxed, so that it does not enlarge the future of every append.
-        return Box::pin(trim::handle(app, name, before, &parts.headers, body)).await;
-    }
     let mut options = WriteOptions::from(conditions::of_change(fields)?);
     options.is_snapshot = request::is_snapshot(fields)?;
     if options.is_snapshot && options.precondition.tail.is_none() {
@@ -102,33 +128,35 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
                 Code::EmptyBody,
                 "only a request with Stream-Closed: true may have no body",
             );
-            return Err(preferred_error(app, name, &parts.headers, problem).await);
+            return Err(Box::pin(preferred_error(app, name, fields, problem)).await);
         }
     } else {
         let framed = frame(app, fields, received).await;
         let (content_type, payload) = match framed {
             Ok(framed) => framed,
-            Err(problem) => return Err(preferred_error(app, name, &parts.headers, problem).await),
+            Err(problem) => return Err(Box::pin(preferred_error(app, name, fields, problem)).await),
         };
         append.content_type = Some(content_type);
         append.payload = payload;
     }
-    let closes_only = append.payload.is_empty();
-    let end = conditional_end(options.precondition.tail, &append.payload);
+    let has_body = !append.payload.is_empty();
+    let conditional_end = conditional_end(options.precondition.tail, &append.payload);
     // A producer bounds its own batches, and the official one never retries a 429. A refused keep-alive may cost its stream.
-    let may_refuse = append.producer.is_none() && !closes_only && !append.close;
+    let may_refuse = append.producer.is_none() && has_body && !append.close;
     let admitted = if may_refuse {
-        app.gate.admit_append(&app.client, &parts.extensions)?
+        app.gate.admit_append(&app.client, peer)?
     } else {
         None
     };
-    let appended = app.streams().append(&app.client, name, append, options).await?;
+    let written = app.streams().append(&app.client, name, append, options).await?;
     if let Some(admitted) = admitted {
         admitted.succeed();
     }
-    let mut response = respond(&appended.result, closes_only, end, std::mem::take(&mut parts.headers));
-    response::set_incarnation(response.headers_mut(), appended.incarnation);
-    Ok(response)
+    Ok(Receipt {
+        written,
+        has_body,
+        conditional_end,
+    })
 }
 
 /// Parses everything but the body and its type.
@@ -175,7 +203,7 @@ async fn frame(app: &App, headers: Fields<'_>, body: (Bytes, Reservation)) -> Re
 /// Chooses the error to report when a body is invalid. It is framed before the stream is looked up, as the write
 /// itself checks the stream. But the protocol puts other errors first (section 5.2): the stream does not exist, is
 /// closed, or has another type.
-async fn preferred_error(app: &App, name: &StreamName, headers: &HeaderMap, problem: Problem) -> Problem {
+async fn preferred_error(app: &App, name: &StreamName, headers: Fields<'_>, problem: Problem) -> Problem {
     let stream = match app.streams().head(&app.client, name, Consistency::Linearizable).await {
         Ok(stream) => stream,
         Err(error) => return error.into(),
@@ -191,36 +219,4 @@ fn conditional_end(expected: Option<Offset>, payload: &Payload) -> Option<Offset
         return None;
     }
     expected?.checked_add(payload.stored_bytes())
-}
-
-/// 204, or 200 when a producer's data is new (protocol section 5.2.1).
-fn respond(appended: &Appended, closes_only: bool, end: Option<Offset>, request: HeaderMap) -> Response {
-    let fresh = appended.producer.is_some_and(|producer| !producer.duplicate);
-    let status = if fresh && !closes_only {
-        StatusCode::OK
-    } else {
-        StatusCode::NO_CONTENT
-    };
-    let mut response = response::reusing(status, request);
-    let headers = response.headers_mut();
-    response::no_store(headers);
-    response::set_next_offset(headers, appended.next_offset);
-    response::set_true(headers, headers::STREAM_CLOSED, appended.closed);
-    if let Some(producer) = &appended.producer {
-        response::set(headers, headers::PRODUCER_EPOCH, &producer.epoch);
-        response::set(headers, headers::PRODUCER_SEQ, &producer.highest_seq);
-        // A duplicate's next offset is the tail, which may be further on. Only its producer headers identify it, so a request
-        // that differs from its first attempt could yield an offset that does not exist.
-        if let Some(end) = end
-            && producer.duplicate
-            && end <= appended.next_offset
-        {
-            response::set(
-                headers,
-                headers::WEIR_END_OFFSET,
-                &end.with_tag(appended.next_offset.tag()),
-            );
-        }
-    }
-    response
 }

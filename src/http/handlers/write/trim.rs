@@ -5,7 +5,7 @@ use axum::response::Response;
 use http::{HeaderMap, StatusCode};
 use weir_protocol::{ReadFrom, StreamName, headers};
 
-use super::retention;
+use super::{retention, writer_timeout};
 use crate::admission::body::Incoming;
 use crate::request::{self, conditions};
 use crate::response;
@@ -23,10 +23,13 @@ const APPEND_HEADERS: [&str; 4] = [
 pub(crate) async fn handle(
     app: &App,
     name: &StreamName,
-    before: &str,
     headers: &HeaderMap,
     body: &mut Incoming,
 ) -> Result<Response, Problem> {
+    writer_timeout::refuse_start(headers.into())?;
+    let before = request::header(headers, headers::WEIR_TRIM_BEFORE)?.unwrap_or_default();
+    request::refuse_snapshot(headers.into())?;
+    writer_timeout::refuse_keep_alive(headers.into())?;
     let precondition = conditions::of_change(headers)?;
     let before = ReadFrom::parse(before)
         .map_err(|error| Problem::new(Code::InvalidOffset, format!("Weir-Trim-Before: {error}")))?;

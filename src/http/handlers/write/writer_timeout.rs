@@ -16,7 +16,7 @@ pub(crate) fn of_create(headers: Fields<'_>) -> Result<Option<u64>, Problem> {
 /// The start timeout that a create asks for.
 pub(crate) fn start_of_create(headers: Fields<'_>) -> Result<Option<u64>, Problem> {
     let seconds = parse_limit(headers, headers::WEIR_START_TIMEOUT)?;
-    if seconds.is_some() && headers.values(headers::WEIR_WRITER_TIMEOUT).is_none() {
+    if seconds.is_some() && !headers.has(headers::WEIR_WRITER_TIMEOUT) {
         let detail = "Weir-Start-Timeout needs Weir-Writer-Timeout in the same request";
         return Err(Problem::new(Code::InvalidHeader, detail));
     }
@@ -25,7 +25,7 @@ pub(crate) fn start_of_create(headers: Fields<'_>) -> Result<Option<u64>, Proble
 
 /// Refuses `Weir-Start-Timeout` on a POST, whose sender would expect the stream to wait that long.
 pub(crate) fn refuse_start(headers: Fields<'_>) -> Result<(), Problem> {
-    if headers.values(headers::WEIR_START_TIMEOUT).is_some() {
+    if headers.has(headers::WEIR_START_TIMEOUT) {
         let detail = "only a PUT can have Weir-Start-Timeout, as it takes effect when a stream is created";
         return Err(Problem::new(Code::InvalidHeader, detail));
     }

@@ -2,7 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `parse` | the body as a list of items, each an ordinary request |
+//! | `parse` | the body as a list of items |
 //! | `run` | serves the items concurrently, and those of one stream in order |
 //! | `results` | the response, with a line for each item |
 //!

@@ -7,8 +7,7 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use http::Method;
 use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -16,7 +15,7 @@ use serde_json::value::RawValue;
 use weir_protocol::name::NameError;
 use weir_protocol::{StreamName, headers};
 
-use crate::response;
+use crate::request::fields::{ItemHeaderError, ItemHeaders};
 use crate::response::problem::{Code, Problem};
 
 /// The most items in one request.
@@ -25,27 +24,12 @@ pub(crate) const MAX_ITEMS: usize = 1000;
 /// serde's messages quote the input, so they are cut to this length.
 const MAX_DETAIL_CHARS: usize = 300;
 
-/// The headers that an item may have, the common ones first.
-static HEADERS: [HeaderName; 11] = [
-    HeaderName::from_static(headers::PRODUCER_ID),
-    HeaderName::from_static(headers::PRODUCER_EPOCH),
-    HeaderName::from_static(headers::PRODUCER_SEQ),
-    HeaderName::from_static(headers::STREAM_INCARNATION),
-    CONTENT_TYPE,
-    HeaderName::from_static(headers::STREAM_CLOSED),
-    HeaderName::from_static(headers::STREAM_SEQ),
-    HeaderName::from_static(headers::STREAM_EXPECTED_OFFSET),
-    HeaderName::from_static(headers::WEIR_KEEP_ALIVE),
-    HeaderName::from_static(headers::WEIR_SNAPSHOT),
-    HeaderName::from_static(headers::WEIR_MESSAGE_LENGTHS),
-];
-
 /// One request to one stream. It shares no buffer with the others, so that a slow one keeps only its own memory.
 pub(crate) struct Item {
     /// An invalid name fails only its own item.
     pub(crate) name: Result<StreamName, NameError>,
     pub(crate) method: Method,
-    pub(crate) headers: HeaderMap,
+    pub(crate) headers: ItemHeaders,
     pub(crate) body: Bytes,
     /// The query of a read.
     pub(crate) query: String,
@@ -133,9 +117,9 @@ pub(crate) struct BulkItem<'a> {
     #[cfg_attr(test, schemars(extend("enum" = ["POST", "GET", "HEAD"], "default" = "POST")))]
     method: Option<Text<'a>>,
     /// The headers of an append, a close or a keep-alive.
-    #[serde(default, deserialize_with = "header_map")]
+    #[serde(default, deserialize_with = "item_headers")]
     #[cfg_attr(test, schemars(schema_with = "schema_of_headers"))]
-    headers: HeaderMap,
+    headers: ItemHeaders,
     /// The body, by default of type `application/json`.
     #[serde(default, deserialize_with = "any_value")]
     #[cfg_attr(test, schemars(with = "serde_json::Value"))]
@@ -182,9 +166,10 @@ impl BulkItem<'_> {
         let mut body = Bytes::new();
         if let Some((bytes, default_type)) = self.take_body()? {
             body = bytes;
-            self.headers.entry(CONTENT_TYPE).or_insert(default_type);
+            // This fails only if the item names a type.
+            let _ = self.headers.insert("content-type", default_type);
         }
-        let has_write_header = self.headers.keys().any(|name| name != headers::STREAM_INCARNATION);
+        let has_write_header = self.headers.names().any(|name| name != headers::STREAM_INCARNATION);
         if method != Method::POST && has_write_header {
             return Err("is a HEAD or a GET, so it must have no body and no header other than stream-incarnation");
         }
@@ -198,7 +183,7 @@ impl BulkItem<'_> {
     }
 
     /// The body, and the content type that its field implies.
-    fn take_body(&mut self) -> Result<Option<(Bytes, HeaderValue)>, &'static str> {
+    fn take_body(&mut self) -> Result<Option<(Bytes, &'static str)>, &'static str> {
         let (bytes, content_type) = match (self.json, self.text.take(), &self.base64) {
             (None, None, None) => return Ok(None),
             (Some(json), None, None) => (json.get().as_bytes().to_vec(), "application/json"),
@@ -209,7 +194,7 @@ impl BulkItem<'_> {
             }
             _ => return Err("has more than one of json, text and base64"),
         };
-        Ok(Some((bytes.into(), HeaderValue::from_static(content_type))))
+        Ok(Some((bytes.into(), content_type)))
     }
 }
 
@@ -218,7 +203,7 @@ fn any_value<'de, D: Deserializer<'de>>(parser: D) -> Result<Option<&'de RawValu
     Deserialize::deserialize(parser).map(Some)
 }
 
-fn header_map<'de, D: Deserializer<'de>>(parser: D) -> Result<HeaderMap, D::Error> {
+fn item_headers<'de, D: Deserializer<'de>>(parser: D) -> Result<ItemHeaders, D::Error> {
     parser.deserialize_map(HeadersVisitor)
 }
 
@@ -233,70 +218,73 @@ fn schema_of_headers(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
 struct HeadersVisitor;
 
 impl<'de> Visitor<'de> for HeadersVisitor {
-    type Value = HeaderMap;
+    type Value = ItemHeaders;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an object of headers")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<HeaderMap, A::Error> {
-        // The item's response reuses the map.
-        let mut headers = HeaderMap::with_capacity(response::HEADERS);
-        while let Some((Text(name), Value(value))) = fields.next_entry()? {
-            let Some(known) = HEADERS.iter().find(|known| known.as_str().eq_ignore_ascii_case(&name)) else {
-                return Err(A::Error::custom(format_args!(
-                    "an item cannot have the header `{name}`"
-                )));
-            };
-            // The protocol ignores any other value, so an item with 1 would succeed and leave its stream open.
-            if known.as_str() == headers::STREAM_CLOSED && !is_boolean(&value) {
-                return Err(A::Error::custom(format_args!("`{name}` must be true or false")));
-            }
-            if headers.insert(known, value).is_some() {
-                return Err(A::Error::custom(format_args!("an item has the header `{name}` twice")));
-            }
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<ItemHeaders, A::Error> {
+        let mut headers = ItemHeaders::default();
+        while let Some(Text(name)) = fields.next_key()? {
+            let headers = &mut headers;
+            fields.next_value_seed(ValueVisitor { name: &name, headers })?;
         }
         Ok(headers)
     }
 }
 
-fn is_boolean(value: &HeaderValue) -> bool {
-    value.as_bytes().eq_ignore_ascii_case(b"true") || value.as_bytes().eq_ignore_ascii_case(b"false")
+/// Adds the value of a header.
+struct ValueVisitor<'a> {
+    name: &'a str,
+    headers: &'a mut ItemHeaders,
 }
 
-/// The value of a header.
-struct Value(HeaderValue);
+impl<'de> DeserializeSeed<'de> for ValueVisitor<'_> {
+    type Value = ();
 
-impl<'de> Deserialize<'de> for Value {
-    fn deserialize<D: Deserializer<'de>>(parser: D) -> Result<Self, D::Error> {
-        parser.deserialize_any(ValueVisitor).map(Self)
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
+        parser.deserialize_any(self)
     }
 }
 
-struct ValueVisitor;
-
-impl Visitor<'_> for ValueVisitor {
-    type Value = HeaderValue;
+impl Visitor<'_> for ValueVisitor<'_> {
+    type Value = ();
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("a string, an integer or a boolean")
     }
 
-    fn visit_str<E: Error>(self, text: &str) -> Result<HeaderValue, E> {
-        // HTTP drops this white space too, and a producer must have the same id either way.
-        let text = text.trim_matches([' ', '\t']);
-        HeaderValue::from_str(text).map_err(|_| E::custom("a header has a control character"))
+    fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {
+        let Self { name, headers } = self;
+        headers.insert(name, text).map_err(|error| match error {
+            ItemHeaderError::Unknown => E::custom(format_args!("an item cannot have the header `{name}`")),
+            ItemHeaderError::Repeated => E::custom(format_args!("an item has the header `{name}` twice")),
+            ItemHeaderError::ControlCharacter => E::custom("a header has a control character"),
+        })?;
+        // The protocol ignores any other value, so an item with 1 would succeed and leave its stream open.
+        if headers
+            .get(headers::STREAM_CLOSED)
+            .is_some_and(|value| !is_boolean(value))
+        {
+            return Err(E::custom(format_args!("`{name}` must be true or false")));
+        }
+        Ok(())
     }
 
-    fn visit_u64<E: Error>(self, number: u64) -> Result<HeaderValue, E> {
-        Ok(number.into())
+    fn visit_u64<E: Error>(self, number: u64) -> Result<(), E> {
+        self.visit_str(itoa::Buffer::new().format(number))
     }
 
-    fn visit_i64<E: Error>(self, number: i64) -> Result<HeaderValue, E> {
-        Ok(number.into())
+    fn visit_i64<E: Error>(self, number: i64) -> Result<(), E> {
+        self.visit_str(itoa::Buffer::new().format(number))
     }
 
-    fn visit_bool<E: Error>(self, value: bool) -> Result<HeaderValue, E> {
-        Ok(HeaderValue::from_static(if value { "true" } else { "false" }))
+    fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
+        self.visit_str(if value { "true" } else { "false" })
     }
+}
+
+fn is_boolean(value: &str) -> bool {
+    value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false")
 }

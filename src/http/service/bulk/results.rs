@@ -10,15 +10,16 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, stream};
 use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, VARY};
 use http::request::Parts;
-use http::{Extensions, HeaderMap, HeaderValue, StatusCode, Version};
+use http::{Extensions, HeaderName, HeaderValue, StatusCode, Version};
 use http_body_util::BodyExt as _;
+use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use weir_budget::{Client, Pool};
 
-use super::run::{Finished, Run};
+use super::run::{Finished, Outcome, Run};
 use crate::admission::permit::ResponsePermit;
 use crate::handlers::read::item::MessageFields;
 use crate::response;
@@ -132,24 +133,29 @@ impl Lines {
         lines
     }
 
-    fn add(&mut self, finished: Finished) {
-        let (mut head, body) = finished.response.into_parts();
-        self.has_unavailable |= head.status == StatusCode::SERVICE_UNAVAILABLE;
-        let problem = problem_of(body);
-        if problem.is_some() {
-            head.headers.remove(CONTENT_TYPE);
+    fn add(&mut self, mut finished: Finished) {
+        let status = finished.outcome.status();
+        self.has_unavailable |= status == StatusCode::SERVICE_UNAVAILABLE;
+        let mut problem = None;
+        let mut messages = None;
+        if let Outcome::Response(response) = &mut finished.outcome {
+            problem = problem_of(std::mem::take(response.body_mut()));
+            if problem.is_some() {
+                response.headers_mut().remove(CONTENT_TYPE);
+            }
+            messages = response.extensions_mut().remove();
         }
         let line = BulkResult {
             item: finished.index,
-            status: head.status.as_u16(),
-            headers: &head.headers,
+            status: status.as_u16(),
+            headers: &finished.outcome,
             problem,
             #[cfg(test)]
             _messages: None,
         };
         // Serialising a struct of plain fields to memory cannot fail.
         let _ = serde_json::to_writer(&mut self.text, &line);
-        if let Some(MessageFields(fields)) = head.extensions.remove() {
+        if let Some(MessageFields(fields)) = messages {
             // They go inside the line's braces.
             self.text.pop();
             self.text.extend_from_slice(&fields);
@@ -174,7 +180,7 @@ pub(crate) struct BulkResult<'a> {
     status: u16,
     #[serde(serialize_with = "item_headers")]
     #[cfg_attr(test, schemars(with = "std::collections::BTreeMap<String, String>"))]
-    headers: &'a HeaderMap,
+    headers: &'a Outcome,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<response::problem::Document>"))]
     problem: Option<Box<RawValue>>,
@@ -202,10 +208,25 @@ struct Messages {
 }
 
 /// Leaves out the headers that only concern the transport of a response.
-fn item_headers<S: Serializer>(headers: &HeaderMap, serializer: S) -> Result<S::Ok, S::Error> {
-    let fields = headers
-        .iter()
-        .filter(|(name, _)| !matches!(**name, CACHE_CONTROL | CONNECTION | CONTENT_LENGTH | VARY))
-        .filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
-    serializer.collect_map(fields)
+fn item_headers<S: Serializer>(outcome: &Outcome, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut map = serializer.serialize_map(None)?;
+    let mut result = Ok(());
+    let mut add = |name: &HeaderName, value: &[u8]| {
+        if result.is_ok()
+            && !matches!(*name, CACHE_CONTROL | CONNECTION | CONTENT_LENGTH | VARY)
+            && let Ok(text) = str::from_utf8(value)
+        {
+            result = map.serialize_entry(name.as_str(), text);
+        }
+    };
+    match outcome {
+        Outcome::Appended(receipt) => receipt.visit_headers(|name, value| add(&name, value)),
+        Outcome::Response(response) => {
+            for (name, value) in response.headers() {
+                add(name, value.as_bytes());
+            }
+        }
+    }
+    result?;
+    map.end()
 }

@@ -10,7 +10,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use http::request::Parts;
-use http::{Method, Uri};
+use http::{Method, StatusCode, Uri};
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use weir_auth::Login;
@@ -19,12 +19,15 @@ use weir_protocol::StreamName;
 use weir_protocol::name::{NameError, STREAM_ROOT};
 
 use super::parse::Item;
+use crate::admission::body::Incoming;
+use crate::handlers::write::receipt::Receipt;
 use crate::observe::ItemLog;
 use crate::observe::metrics::Operation;
+use crate::request::Fields;
 use crate::request::route::Route;
 use crate::service::front_end::FrontEnd;
 use crate::service::pipeline::Call;
-use crate::state::{App, Common};
+use crate::state::App;
 
 /// The memory of an item in progress, besides its name, headers and body.
 const ITEM_BYTES: u64 = 6 * 1024;
@@ -44,8 +47,23 @@ pub(super) struct Run {
 pub(super) struct Finished {
     /// Its position in the request.
     pub(super) index: usize,
-    pub(super) response: Response,
+    pub(super) outcome: Outcome,
     bytes: u64,
+}
+
+pub(super) enum Outcome {
+    Appended(Receipt),
+    /// That of a read or a refusal.
+    Response(Box<Response>),
+}
+
+impl Outcome {
+    pub(super) fn status(&self) -> StatusCode {
+        match self {
+            Self::Appended(receipt) => receipt.status(),
+            Self::Response(response) => response.status(),
+        }
+    }
 }
 
 /// What the items take over from their request.
@@ -94,14 +112,14 @@ impl Run {
         Ok(run)
     }
 
-    fn start(&self, index: usize, item: Item) {
+    fn start(&self, index: usize, mut item: Item) {
         let origin = Arc::clone(&self.origin);
         let bytes = memory_bytes(&item);
         self.running.push(Box::pin(async move {
             // Items that never wait, such as checks, would keep the worker until the last one has its result.
             consume_budget().await;
-            let response = origin.serve(item).await;
-            Finished { index, response, bytes }
+            let outcome = origin.serve(&mut item).await;
+            Finished { index, outcome, bytes }
         }));
     }
 
@@ -123,13 +141,12 @@ impl Run {
 
 fn memory_bytes(item: &Item) -> u64 {
     let name_bytes = item.name.as_ref().map_or(0, |name| name.as_str().len());
-    let header_bytes: usize = item.headers.values().map(http::HeaderValue::len).sum();
-    ITEM_BYTES + (name_bytes + header_bytes + item.query.len() + item.body.len()) as u64
+    ITEM_BYTES + (name_bytes + item.headers.bytes() + item.query.len() + item.body.len()) as u64
 }
 
 impl Origin {
-    /// Serves an item as the request that it stands for, with that one's metrics and line in the access log.
-    async fn serve(&self, item: Item) -> Response {
+    /// Serves an item with the metrics and the line in the access log of the request that it stands for.
+    async fn serve(&self, item: &mut Item) -> Outcome {
         let common = &self.front_end.common;
         let operation = match item.method {
             Method::HEAD => Operation::Head,
@@ -141,44 +158,52 @@ impl Origin {
             .log
             .as_ref()
             .map(|log| log.begin(operation, item.name.clone().ok()));
-        let mut call = to_call(common, operation, item);
-        let response = self
-            .front_end
-            .serve_item(&self.client, self.login.as_ref(), &mut call)
-            .await;
-        pending.finish(response.status());
+        let roots = &common.settings.roots;
+        if item.name.as_ref().is_ok_and(|name| roots.is_reserved(name)) {
+            item.name = Err(NameError::Reserved);
+        }
+        let login = self.login.as_ref();
+        let outcome = match (&item.name, operation) {
+            (Ok(name), Operation::Append) => {
+                let mut body = Incoming::of_item(std::mem::take(&mut item.body));
+                let fields = Fields::Item(&item.headers);
+                let appended = self.front_end.append_item(&self.client, login, name, fields, &mut body);
+                appended.await.map_or_else(Outcome::Response, Outcome::Appended)
+            }
+            // Boxed, so that it does not enlarge the future of every append.
+            _ => Box::pin(self.serve_as_request(operation, item)).await,
+        };
+        pending.finish(outcome.status());
         if let Some(record) = record {
-            record.finish(response.status());
+            record.finish(outcome.status());
         }
-        response
+        outcome
     }
-}
 
-fn to_call(common: &Common, operation: Operation, item: Item) -> Call {
-    let (mut parts, body) = Request::new(Body::from(item.body)).into_parts();
-    parts.method = item.method;
-    parts.headers = item.headers;
-    let route = match item.name.and_then(|name| uri_of(&name, &item.query)) {
-        Ok(uri) => {
-            parts.uri = uri;
-            route_of(common, &parts)
-        }
-        Err(error) => Route::InvalidName(error),
-    };
-    Call {
-        route,
-        operation,
-        parts,
-        body,
-    }
-}
-
-fn route_of(common: &Common, item: &Parts) -> Route {
-    match Route::of(item, &common.settings.roots) {
-        route @ (Route::Append | Route::Head) => route,
-        Route::Read => Route::ReadItem,
-        // The name is a control path of a tenant's root.
-        _ => Route::InvalidName(NameError::Reserved),
+    /// Serves a read, or refuses an invalid name.
+    async fn serve_as_request(&self, operation: Operation, item: &Item) -> Outcome {
+        let (mut parts, body) = Request::new(Body::empty()).into_parts();
+        parts.method = item.method.clone();
+        parts.headers = item.headers.to_map();
+        let route = match item.name.clone().and_then(|name| uri_of(&name, &item.query)) {
+            Ok(uri) => {
+                parts.uri = uri;
+                if operation == Operation::Head {
+                    Route::Head
+                } else {
+                    Route::ReadItem
+                }
+            }
+            Err(error) => Route::InvalidName(error),
+        };
+        let mut call = Call {
+            route,
+            operation,
+            parts,
+            body,
+        };
+        let response = self.front_end.serve_item(&self.client, self.login.as_ref(), &mut call);
+        Outcome::Response(Box::new(response.await))
     }
 }
 
