@@ -1,8 +1,11 @@
 """The benchmarks' text. It is Python's manual, as repeated bytes or made-up words would not compress as real data does."""
 
+import contextlib
 import json
 import random
 import re
+import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from pydoc_data.topics import topics
 
@@ -28,3 +31,12 @@ def save_tokens(directory: Path) -> Path:
     file = directory / "tokens.json"
     file.write_text(json.dumps(TOKENS))
     return file
+
+
+@contextlib.contextmanager
+def sample_args(work: str) -> Iterator[list[str]]:
+    """The arguments that make a workload of `weir bench` write this text, if it can."""
+    with tempfile.NamedTemporaryFile(prefix="weir-sample-") as file:
+        file.write(_PROSE)
+        file.flush()
+        yield ["--sample", file.name] if work in ("append", "catch-up") else []

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from weir_kit import Failure
 
 import figures
+from english import sample_args
 from processes import Home
 
 FULL_RUNS, FULL_SECONDS, QUICK_SECONDS = 3, 8, 4
@@ -23,7 +24,9 @@ def bench(context, work, server, *args, urls=None, may_fail=False):
     for url in urls or server.urls:
         command += ["--url", url]
     command = [str(word) for word in [*command, *server.load_args, *args]]
-    done = subprocess.run(command, check=False, stdout=subprocess.PIPE, text=True, timeout=BENCH_TIMEOUT_S)
+    with sample_args(work) as sample:
+        command += [] if server.load else sample
+        done = subprocess.run(command, check=False, stdout=subprocess.PIPE, text=True, timeout=BENCH_TIMEOUT_S)
     if done.returncode and not (may_fail and done.stdout):
         raise Failure(f"{' '.join(command)} ended with {done.returncode}: {done.stdout}")
     return json.loads(done.stdout)

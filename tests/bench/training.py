@@ -20,7 +20,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 from weir_kit import Failure
 
 from access import run_weir
-from english import TOKENS
+from english import TOKENS, sample_args
 from figures import say
 from options import program
 from processes import Home
@@ -144,7 +144,9 @@ def write_replies(server: WeirServe, prefix: str, load: Replies) -> None:
 def bench(server: WeirServe, load: str) -> None:
     variables = {"WEIR_TOKEN": server.access.token} if server.access.token else {}
     urls = [f"--url={url}" for url in server.urls]
-    run_weir(server.weir, "bench", *load.split(), *urls, *server.load_args, variables=variables)
+    words = load.split()
+    with sample_args(words[0]) as sample:
+        run_weir(server.weir, "bench", *words, *sample, *urls, *server.load_args, variables=variables)
 
 
 def train(weir: Path, kind: type[WeirServe], nodes: int, loads: Sequence[Replies | str]) -> None:

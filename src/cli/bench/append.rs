@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::client::{Done, Failed, Operation};
 use super::connection::Connection;
+use super::corpus::{Corpus, SampleOption};
 use super::error::BenchError;
 use super::options::{Options, RateOption};
 use super::{prepare, report, target, threads};
@@ -32,12 +33,15 @@ pub(super) struct AppendArgs {
     /// The streams' content type; JSON messages are strings
     #[arg(long, value_name = "TYPE", default_value = "application/octet-stream")]
     content_type: String,
+    #[command(flatten)]
+    sample: SampleOption,
 }
 
 pub(super) fn run(args: &AppendArgs) -> Result<(), BenchError> {
     let options = &args.options;
+    let corpus = Corpus::new(&args.sample, &args.content_type, args.size as usize)?;
     let streams = prepare::streams(options, args.streams.into(), &args.content_type)?;
-    let body = message(&args.content_type, args.size as usize);
+    let body = corpus.message();
     let heads = streams.streams.iter().map(|stream| {
         let mut request =
             target::request_with_body("POST", &streams.addresses[0], &stream.path, &args.content_type, &body);
@@ -46,7 +50,7 @@ pub(super) fn run(args: &AppendArgs) -> Result<(), BenchError> {
     });
     let messages = Arc::new(Messages {
         heads: heads.collect(),
-        body,
+        corpus,
     });
     let starts = (0..args.connections as usize).map(|client| {
         let (node, assigned) = streams.share(client);
@@ -75,26 +79,10 @@ pub(super) fn run(args: &AppendArgs) -> Result<(), BenchError> {
     report::print(options, &work, &measured)
 }
 
-/// A message of this size that is valid for the content type.
-pub(super) fn message(content_type: &str, size: usize) -> Vec<u8> {
-    let mut message: Vec<u8> = (0..size).map(|_| fastrand::alphanumeric() as u8).collect();
-    if content_type.starts_with("application/json") {
-        match message.as_mut_slice() {
-            [] => {}
-            [only] => *only = b'0',
-            [first, .., last] => {
-                *first = b'"';
-                *last = b'"';
-            }
-        }
-    }
-    message
-}
-
-/// The parts of all requests: a head for each stream, and the message.
+/// The parts of all requests: a head for each stream, and the messages.
 struct Messages {
     heads: Vec<Vec<u8>>,
-    body: Vec<u8>,
+    corpus: Corpus,
 }
 
 /// One connection's appends.
@@ -119,26 +107,11 @@ impl Operation for Append {
     async fn perform(&mut self, connection: &mut Connection) -> Result<Done, Failed> {
         let stream = self.assigned[self.next];
         self.next = (self.next + 1) % self.assigned.len();
-        let body = &self.messages.body;
         self.request.clear();
         self.request.extend_from_slice(&self.messages.heads[stream]);
-        self.request.extend_from_slice(body);
+        let head_bytes = self.request.len();
+        self.messages.corpus.write_message(&mut self.request);
         let head = connection.exchange(&self.request, |_, _| {}, |_| {}).await?;
-        head.expect(&[200, 204], body.len() as u64)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn short_json_messages_are_valid() {
-        assert_eq!(message("application/json", 0), b"");
-        for size in 1..4 {
-            let message = message("application/json", size);
-            assert_eq!(message.len(), size);
-            serde_json::from_slice::<serde_json::Value>(&message).unwrap();
-        }
+        head.expect(&[200, 204], (self.request.len() - head_bytes) as u64)
     }
 }

@@ -1,13 +1,16 @@
 //! `weir bench catch-up`.
 
+use std::sync::Arc;
+
 use clap::Args;
 use serde_json::json;
 
 use super::client::{Done, Failed, Operation};
 use super::connection::Connection;
+use super::corpus::{Corpus, SampleOption};
 use super::error::BenchError;
 use super::options::{Options, RateOption};
-use super::{append, prepare, report, target, threads};
+use super::{prepare, report, target, threads};
 
 /// Read whole streams.
 ///
@@ -32,15 +35,17 @@ pub(super) struct CatchUpArgs {
     /// The size of the appends that fill the streams, in bytes
     #[arg(long, value_name = "BYTES", default_value = "65536", value_parser = clap::value_parser!(u32).range(1..=1 << 30))]
     size: u32,
+    #[command(flatten)]
+    sample: SampleOption,
 }
 
 const CONTENT_TYPE: &str = "application/octet-stream";
 
 pub(super) fn run(args: &CatchUpArgs) -> Result<(), BenchError> {
     let options = &args.options;
+    let corpus = Arc::new(Corpus::new(&args.sample, CONTENT_TYPE, args.size as usize)?);
     let streams = prepare::streams(options, args.streams.into(), CONTENT_TYPE)?;
-    let message = append::message(CONTENT_TYPE, args.size as usize);
-    prepare::fill(&streams, args.stream_bytes, &message, CONTENT_TYPE)?;
+    prepare::fill(&streams, args.stream_bytes, &corpus, CONTENT_TYPE)?;
     let starts = (0..args.connections as usize).map(|client| {
         let first = client % streams.streams.len();
         let assigned = streams.streams[first..].iter().step_by(args.connections as usize);

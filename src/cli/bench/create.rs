@@ -8,11 +8,12 @@ use serde_json::json;
 
 use super::client::{Done, Failed, Operation};
 use super::connection::Connection;
+use super::corpus::Corpus;
 use super::error::BenchError;
 use super::names::Names;
 use super::options::{Options, RateOption};
 use super::target;
-use super::{append, report, threads};
+use super::{report, threads};
 
 /// Create streams.
 ///
@@ -41,7 +42,7 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), BenchError> {
         names: options.names(),
         next: AtomicU64::new(0),
     });
-    let body = append::message(&args.content_type, args.size as usize);
+    let body = Corpus::random(&args.content_type, args.size as usize).message();
     let starts = (0..args.connections as usize).map(|client| {
         let create = Create {
             address: addresses[client % addresses.len()].clone(),

@@ -58,7 +58,7 @@ impl Message {
         message.clear();
         message.extend_from_slice(before.as_bytes());
         message.extend_from_slice(format!("{:020} {:012} {flag} ", self.sent_nanos, self.number).as_bytes());
-        message.resize(size - after.len(), b'x');
+        message.resize_with(size - after.len(), || fastrand::alphanumeric() as u8);
         message.extend_from_slice(after.as_bytes());
     }
 

@@ -13,6 +13,7 @@
 //! | `client` | one client, which performs one operation after the other |
 //! | `threads` | running all clients on a few threads; the progress bar |
 //! | `tally` | latencies, errors and counts |
+//! | `corpus` | the bytes that messages are cut from |
 //! | `prepare` | creating and filling streams before the measurement |
 //! | `report`, `error` | printing the results, or why there are none |
 //! | `message` | messages with timestamps, and the checks of their receivers |
@@ -32,6 +33,7 @@ mod catch_up;
 mod chunked;
 mod client;
 mod connection;
+mod corpus;
 mod create;
 mod error;
 mod fan_out;

@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 
 use super::client::{Failed, connect, unreachable_at};
 use super::connection::Connection;
+use super::corpus::Corpus;
 use super::error::BenchError;
 use super::names::Names;
 use super::options::Options;
@@ -209,12 +210,17 @@ impl Creator {
 ///
 /// # Errors
 /// When a server does not respond or refuses.
-pub(super) fn fill(streams: &Streams, stream_bytes: u64, message: &[u8], content_type: &str) -> Result<(), BenchError> {
+pub(super) fn fill(
+    streams: &Streams,
+    stream_bytes: u64,
+    corpus: &Arc<Corpus>,
+    content_type: &str,
+) -> Result<(), BenchError> {
     let mut waiting = (0..streams.streams.len()).map(|stream| Filler {
         address: streams.addresses[streams.streams[stream].leader.unwrap_or(0)].clone(),
         path: streams.streams[stream].path.clone(),
         stream_bytes,
-        message: message.to_vec(),
+        corpus: Arc::clone(corpus),
         content_type: content_type.to_owned(),
     });
     let runtime = Builder::new_current_thread().enable_all().build();
@@ -237,7 +243,7 @@ struct Filler {
     address: String,
     path: String,
     stream_bytes: u64,
-    message: Vec<u8>,
+    corpus: Arc<Corpus>,
     content_type: String,
 }
 
@@ -250,8 +256,9 @@ impl Filler {
         let mut connection = connect(&self.address, BUFFER_BYTES).await.map_err(refused)?;
         let mut left = self.stream_bytes;
         while left > 0 {
-            let bytes = usize::try_from(left).unwrap_or(usize::MAX).min(self.message.len());
-            let body = &self.message[..bytes];
+            let message = self.corpus.message();
+            let bytes = usize::try_from(left).unwrap_or(usize::MAX).min(message.len());
+            let body = &message[..bytes];
             let request = target::request_with_body("POST", &self.address, &self.path, &self.content_type, body);
             let response = connection.exchange(&request, |_, _| {}, |_| {}).await;
             let head = response.map_err(|broken| refused(broken.into()))?;
