@@ -124,6 +124,10 @@ class Outbox:
 
     def append(self, message: object) -> None:
         self._check()
+        self.append_unchecked(message)
+
+    def append_unchecked(self, message: object) -> None:
+        """For a caller that has checked the process, which takes a system call, and `has_room`."""
         self._enqueue(self._encoder.encode(message))
 
     def append_encoded(self, encoded: bytes) -> None:
@@ -140,6 +144,10 @@ class Outbox:
         self._queue.append(entry)
         if len(self._queue) == 1:
             self._sender.enlist(self)
+
+    def has_room(self) -> bool:
+        """Whether it is running, and little is queued. It neither raises nor checks the process."""
+        return self.failure is None and self._end is None and self._queued_bytes() < READY_BYTES
 
     def is_ready(self) -> bool:
         self._check()

@@ -79,8 +79,8 @@ class Writer:
         """Queues a message within `with`, and otherwise waits until it is stored. Raises if the writer has failed."""
         self._runner.check()
         # A change of threads costs far more than the message. With a long queue, it gives the sender time to catch up.
-        if self._is_in_block and self._outbox.is_ready():
-            self._outbox.append(message)
+        if self._is_in_block and self._outbox.has_room():
+            self._outbox.append_unchecked(message)
             return
 
         async def append() -> None:
@@ -92,8 +92,7 @@ class Writer:
 
     def ready(self) -> None:
         """Returns at once while little is queued, and otherwise when the queue has drained. Raises if the writer has failed."""
-        self._runner.check()
-        if not self._outbox.is_ready():
+        if not self._outbox.has_room():
             self._runner.run(self._writer.ready)
 
     def flush(self) -> None:
