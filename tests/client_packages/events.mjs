@@ -265,6 +265,15 @@ await describe("events", () => {
     })
   }
 
+  test("the error tells an abandoned reply from a name that is taken", async () => {
+    const [abandoned, taken] = [newName(), newName()]
+    await weir.create(abandoned, { messages: [1], writerTimeoutSeconds: 1 })
+    await weir.create(taken, { messages: [1], closed: true })
+    await until(async () => (await weir.head(abandoned)).abandoned)
+    await assert.rejects(weir.replies.begin(abandoned, unexpected), { type: "stream-exists", message: /was abandoned/ })
+    await assert.rejects(weir.replies.begin(taken, unexpected), { type: "stream-exists", message: /is taken/ })
+  })
+
   test("a model in the same process is aborted when the stop returns", async () => {
     const [name, begun] = [newName(), withResolvers()]
     await weir.replies.begin(name, model(begun.resolve, hang), PATIENT)

@@ -677,6 +677,14 @@ class Workers(EventCase):
         weir.create(fork := new_name(), forked_from=self.name)
         self.assertEqual(data_of(weir.replies.resume(fork)), [1, COMPLETE])
 
+    def test_error_tells_an_abandoned_reply_from_a_taken_name(self):
+        weir.create(self.name, messages=[1], writer_timeout_seconds=1)
+        weir.create(taken := new_name(), messages=[1], closed=True)
+        wait_until(lambda: weir.head(self.name).abandoned)
+        for name, state in [(self.name, "was abandoned"), (taken, "is taken")]:
+            error = self.assert_fails("stream-exists", functools.partial(weir.replies.begin, name, self.fail))
+            self.assertIn(state, str(error))
+
     def test_second_attempt_starts_no_model(self):
         def attempt():
             for again in [weir.replies.write, weir.replies.begin]:

@@ -73,7 +73,7 @@ async def reserve(backend: Backend, options: ClaimOptions, start_timeout_seconds
         cause = error
     stream = await empty_stream(backend.connection, options.name)
     if not stream or (cause and not stream.closed):
-        raise taken_error(options.name) from cause
+        raise taken_error(options.name, cause) from cause
 
 
 async def fail_unclaimed(connection: Connection, format: Format, name: str) -> bool:
@@ -116,7 +116,7 @@ async def claim(
             raise
         stream = await empty_stream(backend.connection, options.name) if cause.type == "stream-closed" else None
         if not stream:
-            raise taken_error(options.name) from cause
+            raise taken_error(options.name, cause) from cause
         return "interrupted" if stream.abandoned else "stopped"
     return writer
 
@@ -153,10 +153,11 @@ async def empty_stream(connection: Connection, name: str) -> Batch | None:
     return None if batch.messages else batch
 
 
-def taken_error(name: str) -> WeirError:
-    return WeirError(
-        f"{name} is taken: each reply needs a new name", "stream-exists", httpx.Response(httpx.codes.CONFLICT)
-    )
+def taken_error(name: str, cause: WeirError | None) -> WeirError:
+    """An abandoned reply may be the caller's own, whose claim was stored although no response arrived."""
+    state = "was abandoned, as its writer timeout ran out" if cause and cause.abandoned else "is taken"
+    message = f"{name} {state}: each reply needs a new name"
+    return WeirError(message, "stream-exists", httpx.Response(httpx.codes.CONFLICT))
 
 
 async def claim_quickly(

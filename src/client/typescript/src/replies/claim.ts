@@ -120,8 +120,10 @@ async function emptyStream(weir: Weir, name: string, signal?: AbortSignal): Prom
   }
 }
 
+/** An abandoned reply may be the caller's own, whose claim was stored although no response arrived. */
 function takenError(name: string, cause: unknown): WeirError {
-  return new WeirError("stream-exists", `${name} is taken: each reply needs a new name`, { status: 409, cause })
+  const state = cause instanceof WeirError && cause.abandoned ? "was abandoned, as its writer timeout ran out" : "is taken"
+  return new WeirError("stream-exists", `${name} ${state}: each reply needs a new name`, { status: 409, cause })
 }
 
 /** Like `claim`, but fails with `unavailable` once Weir is silent. The reply then goes on unstored, until `ended`. */
