@@ -202,6 +202,31 @@ describe("the requests", { concurrency: true }, () => {
     }
   })
 
+  test("a follower's bytes are a plain array of their own, with and without the modules of Node.js", async () => {
+    async function program({ Weir, url, name, token, isEdge }) {
+      if (isEdge) globalThis.EdgeRuntime = "edge"
+      const bytes = Uint8Array.from({ length: 256 }, (_, index) => index)
+      const weir = new Weir({ nodes: url, token, timeoutMs: 100_000 })
+      await weir.create(name, { contentType: "application/octet-stream", messages: [bytes], closed: true })
+      const followed = []
+      for await (const { messages } of weir.follow(name)) followed.push(...messages)
+      assert.deepEqual([followed, followed[0].buffer.byteLength], [[bytes], bytes.length])
+    }
+    for (const isEdge of [false, true]) await run(program, { url: nodes[0], name: newName(), isEdge })
+  })
+
+  test("a header's value is trimmed, and one with a line break is refused before it is sent", async () => {
+    async function program({ Weir, url }) {
+      const weir = new Weir({ nodes: url })
+      await assert.rejects(weir.append("a", [1], { incarnation: "1\r\nother: 2" }), TypeError)
+      assert.deepEqual(await weir.append("a", [1], { incarnation: " 1\n" }), { offset: "2", incarnation: "1" })
+    }
+    const { url } = await startStandIn(({ headers }, response) => {
+      return response.writeHead(204, { "stream-next-offset": "3", "weir-end-offset": "2", "stream-incarnation": headers["stream-incarnation"] }).end()
+    })
+    await run(program, { url })
+  })
+
   test("neither a page nor a read acknowledges a write, but a gateway may add a body", async () => {
     async function program({ Weir, page, node }) {
       for (const weir of [new Weir({ nodes: page }), new Weir({ nodes: node, fetch: (url) => fetch(url) })]) {

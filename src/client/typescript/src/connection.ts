@@ -395,8 +395,9 @@ async function receive(reader: ReadableStreamDefaultReader<Uint8Array>, receiver
 }
 
 function headersOf(call: Call, secret: string | undefined): Record<string, string> {
-  // `Headers` refuses invalid values, but is slow. A bulk request has none of the application's.
-  const headers = call.receiver ? { ...call.headers } : Object.fromEntries(new Headers(call.headers))
+  // `Headers` trims values and refuses invalid ones, but is slow. The application's own names have passed it already.
+  const isPlain = /^[\x21-\x7e]*$/.test(Object.values(call.headers ?? {}).join(""))
+  const headers = isPlain ? { ...call.headers } : Object.fromEntries(new Headers(call.headers))
   if (!secret || call.link) return headers
   // The message of `Headers` would quote the token.
   if (!/^[\x20-\x7e]+$/.test(secret.trim())) throw new TypeError("the token must consist of printable ASCII characters")

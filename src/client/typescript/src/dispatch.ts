@@ -8,6 +8,8 @@ import type { Watchdog } from "./time.ts"
 /** Firewalls refuse a request without the first two, which `fetch` sends too. */
 const USUAL_HEADERS = { accept: "*/*", "user-agent": "node", "accept-encoding": "identity" }
 export const STATUSES_WITHOUT_BODY = [204, 205, 304]
+/** The headers that are kept of a success without a body. Most of the others are for browsers, and `Headers` is slow. */
+const OF_ACKNOWLEDGEMENT = /^(stream-|producer-|weir-|content-type$|x-request-id$)/
 
 /** Takes the body of a response as it arrives. */
 export interface Receiver {
@@ -67,13 +69,16 @@ export class Exchange {
   }
 
   #response(): Response {
-    const headers = new Headers()
-    for (const [name, value] of Object.entries(this.#fields)) {
-      // HTTP/2 has the status among its fields.
-      if (!name.startsWith(":")) headers.set(name, String(value))
-    }
     const body = this.#pieces.length === 0 || STATUSES_WITHOUT_BODY.includes(this.#status) ? null : concat(this.#pieces)
-    return new Response(body, { status: this.#status, headers })
+    // Its constructor would check and copy the headers a second time.
+    const response = new Response(body, { status: this.#status })
+    const { headers } = response
+    const isAcknowledgement = this.#status < 300 && !body
+    for (const name in this.#fields) {
+      // HTTP/2 has the status among its fields.
+      if (isAcknowledgement ? OF_ACKNOWLEDGEMENT.test(name) : !name.startsWith(":")) headers.set(name, String(this.#fields[name]))
+    }
+    return response
   }
 
   #handler(): object {

@@ -1,4 +1,5 @@
 // The messages of a JSON stream are its values. Those of a text stream are strings, and those of any other bytes.
+import { builtin } from "./runtime.ts"
 
 export const JSON_TYPE = "application/json"
 const HIGH_SURROGATE = /[\ud800-\udbff]/
@@ -82,6 +83,9 @@ export function toBase64(bytes: Uint8Array): string {
 }
 
 export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
+  // It is ten times as fast as `atob` and a loop. The copy does not share its memory with other buffers.
+  const buffers = builtin<{ Buffer: { from(text: string, encoding: "base64"): Uint8Array } }>("node:buffer")
+  if (buffers) return new Uint8Array(buffers.Buffer.from(text, "base64"))
   const standard = text.replaceAll("-", "+").replaceAll("_", "/")
   const characters = atob(standard)
   // `Uint8Array.from` with a function takes 25 times as long.

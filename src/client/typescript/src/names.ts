@@ -22,6 +22,10 @@ export function withQuery(path: string, query: Query): string {
 
 /** Headers or parameters as text, without those that are undefined or false. */
 export function defined(fields: Query): Record<string, string> {
-  const entries = Object.entries(fields).filter(([, value]) => value !== undefined && value !== false)
-  return Object.fromEntries(entries.map(([name, value]) => [name, String(value)]))
+  const texts: Record<string, string> = {}
+  for (const name of Object.keys(fields)) {
+    const value = fields[name]
+    if (value !== undefined && value !== false) texts[name] = String(value)
+  }
+  return texts
 }

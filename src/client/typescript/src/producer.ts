@@ -76,9 +76,9 @@ export function requireUnusedEpoch(producer: Producer, stream: string, hasBody: 
   throw new WeirError("producer-fenced", `${stream} already has a write with this fence and the epoch ${producer.epoch}`, { status: 403, headers, isOutcomeUnknown })
 }
 
-/** Pages without TLS lack `crypto.randomUUID`. */
+/** Pages without TLS lack `crypto.randomUUID`, which is much faster in Node.js. */
 export function randomId(): string {
-  return toHex(crypto.getRandomValues(new Uint8Array(16)))
+  return crypto.randomUUID?.().replaceAll("-", "") ?? toHex(crypto.getRandomValues(new Uint8Array(16)))
 }
 
 /** An empty text is most likely a missing value, which all writes would then share. */

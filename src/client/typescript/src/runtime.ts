@@ -94,6 +94,8 @@ export function dispatcherOfFetch(): Dispatcher | undefined {
   if (examined?.fetch !== fetch) {
     // Only its source tells it from a replacement that was there before this module.
     examined = { fetch, isOfNode: Function.prototype.toString.call(fetch).includes("internal/deps/undici/undici") }
+    // Node.js creates the dispatcher when it loads undici, at the first use of one of its classes.
+    void new Headers()
   }
   return examined.isOfNode ? runtime[hasNewDispatcher() ? GLOBAL_DISPATCHER : OLDER_GLOBAL_DISPATCHER] : undefined
 }
