@@ -10,10 +10,11 @@ from ._connection import Call
 from ._errors import PROBLEM_TYPE
 from ._items import Item
 from ._messages import JSON_TYPE
-from ._pool import RESULTS_TYPE
+from ._pool import Response
 
 T = TypeVar("T")
 
+RESULTS_TYPE = "application/x-ndjson"
 MAX_ITEMS = 1000
 # Half of what Weir accepts, and nginx by default.
 MAX_BYTES = 512 * 1024
@@ -56,7 +57,7 @@ def call_of(items: list[Item], texts: list[bytes]) -> Call:
     return Call("POST", "/v1/bulk", headers=headers, body=body, is_streamed=True, is_bulk=True, timeout=timeout)
 
 
-def has_results(response: httpx.Response) -> bool:
+def has_results(response: Response) -> bool:
     content_type: str = response.headers.get("content-type", "")
     return content_type.startswith(RESULTS_TYPE)
 

@@ -56,7 +56,7 @@ class AsyncWeir:
             # A second attempt would find it used up, and send only the rest.
             body = b"".join([chunk async for chunk in body])
         call = Call(method.upper(), self._connection.path_of(path), headers=headers or {}, body=body, is_raw=True)
-        return await self._connection.call(call)
+        return cast(httpx.Response, await self._connection.call(call))
 
     def url(self, name: str) -> str:
         """A stream's URL on the node that is in use."""

@@ -9,16 +9,16 @@ import ssl
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache, lru_cache
+from functools import cache
 from typing import TypedDict, TypeVar, cast
+from urllib.parse import urlencode
 
 import httpx
 
 from ._credential import Credential, Secret
-from ._direct import DirectResponse
 from ._errors import TYPE_OF_STATUS, WeirError, parse_problem
 from ._nodes import Detour, Nodes
-from ._pool import PoolingClient
+from ._pool import PoolingClient, Response, as_httpx, is_httpx_patched
 from ._repeat import (
     READS,
     Slowdown,
@@ -47,8 +47,6 @@ ANONYMOUS_HEADER = re.compile(
     r"b3|baggage|newrelic|sentry-trace|traceparent|tracestate|x-amzn-trace-id|x-cloud-trace-context|x-request-id"
 )
 
-# Parsing it for each request would be a large part of the cost.
-bulk_url = lru_cache(httpx.URL)
 log = logging.getLogger("weir_client")
 
 Fields = Mapping[str, str | int | bool | None]
@@ -123,8 +121,11 @@ def log_error_once(error: str) -> None:
 
 def defined(fields: Fields) -> dict[str, str]:
     """Headers or parameters as text, without those that are `None` or `False`."""
-    given = {name: value for name, value in fields.items() if value is not None and value is not False}
-    return {name: "true" if value is True else str(value) for name, value in given.items()}
+    return {
+        name: "true" if value is True else str(value)
+        for name, value in fields.items()
+        if value is not None and value is not False
+    }
 
 
 def checked(options: Options, kind: type) -> Options:
@@ -193,17 +194,19 @@ class Connection:
                 return target.removeprefix(node)
         raise ValueError("give a path that begins with /, or a URL on one of the nodes")
 
-    async def call(self, call: Call) -> httpx.Response:
+    async def call(self, call: Call) -> Response:
         """Returns only a success."""
-        headers = httpx.Headers(defined(call.headers))
+        headers = {name.lower(): value for name, value in defined(call.headers).items()}
         credential = Credential(None) if "authorization" in headers else call.link or self.credential()
         if needs_incarnation(call.method, headers, bool(call.body)):
-            headers.update(defined({"stream-incarnation": await self._incarnation(call.path, headers, credential)}))
-            call = replace(call, headers=headers)
+            incarnation = await self._incarnation(call.path, headers, credential)
+            if incarnation is not None:
+                headers["stream-incarnation"] = incarnation
+                call = replace(call, headers=headers)
         may_repeat = call.is_idempotent or is_repeatable(call.method, headers, bool(call.body))
         return await self._repeat(call, credential, may_repeat)
 
-    async def _repeat(self, call: Call, credential: Credential, may_repeat: bool) -> httpx.Response:
+    async def _repeat(self, call: Call, credential: Credential, may_repeat: bool) -> Response:
         progress = Progress(credential, time.monotonic() + self.retry_for, may_repeat)
         while True:
             node = self.nodes.choose(progress.detour)
@@ -242,7 +245,7 @@ class Connection:
         log.info("repeating a request: %s", error)
         return pause
 
-    async def _incarnation(self, path: str, headers: httpx.Headers, credential: Credential) -> str | None:
+    async def _incarnation(self, path: str, headers: Mapping[str, str], credential: Credential) -> str | None:
         """If the HEAD is refused, the write goes without, and gets its own response."""
         head = Call("HEAD", path, headers={"authorization": headers.get("authorization")})
         try:
@@ -266,12 +269,8 @@ class Connection:
             return max(retry_after(error.headers), backoff(progress.failures))
         return 0
 
-    async def attempt(self, node: str, call: Call, progress: Progress) -> httpx.Response:
+    async def attempt(self, node: str, call: Call, progress: Progress) -> Response:
         """Sends a request once. Returns only a success."""
-        return cast(httpx.Response, await self.attempt_bulk(node, call, progress))
-
-    async def attempt_bulk(self, node: str, call: Call, progress: Progress) -> httpx.Response | DirectResponse:
-        """The same for a call that may be a bulk request."""
         what = describe(node, call)
         progress.sent_at = time.monotonic()
         patience = 2 ** (progress.timeouts // TIMEOUTS_PER_DOUBLING)
@@ -282,8 +281,6 @@ class Connection:
         is_write = call.method not in READS
         try:
             response = await self._send(node, call, progress.secret, patience)
-            if isinstance(response, DirectResponse):
-                return response
             if not response.is_success or not call.is_streamed:
                 try:
                     await response.aread()
@@ -297,24 +294,25 @@ class Connection:
             raise unanswered(what, cause, progress) from cause
         if response.is_success and is_foreign(response, call):
             message = f"{what}: the response is no acknowledgement: check that the URL points to Weir"
-            raise WeirError(message, response=response, is_outcome_unknown=True)
+            raise WeirError(message, response=as_httpx(response), is_outcome_unknown=True)
         if response.is_success or response.status_code == httpx.codes.NOT_MODIFIED:
             return response
-        raise refused(what, response, is_write, progress)
+        raise refused(what, as_httpx(response), is_write, progress)
 
-    async def _send(self, node: str, call: Call, secret: str | None, patience: int) -> httpx.Response | DirectResponse:
+    async def _send(self, node: str, call: Call, secret: str | None, patience: int) -> Response:
         headers = defined(call.headers)
         if secret and not call.link:
             headers["authorization"] = f"Bearer {secret}"
         connect = patience * CONNECT_SECONDS
         silence = patience * min(self._timeout, call.timeout)
-        if call.is_bulk and self._http.is_direct(url := bulk_url(node + call.path)):
-            return await self._http.post_directly(url, headers, call.body, connect, silence)
+        if patience > 1 and not call.is_bulk:
+            silence += len(call.body) / UPLOAD_BYTES_PER_SECOND
+        if may_bypass_httpx(call) and (origin := self._http.direct_origin(node)):
+            path = f"{call.path}?{query}" if call.query and (query := urlencode(defined(call.query))) else call.path
+            return await self._http.send_directly(origin, call.method, path, headers, call.body, connect, silence)
         url = self._url(node, call, secret)
         if url.params.get("live") == "long-poll":
             silence += LONG_POLL_SECONDS
-        if patience > 1 and not call.is_bulk:
-            silence += len(call.body) / UPLOAD_BYTES_PER_SECOND
         timeout = httpx.Timeout(silence, connect=connect)
         request = self._http.build_request(call.method, url, headers=headers, content=call.body, timeout=timeout)
         cookie = request.headers.get("cookie") if self._http.cookies else None
@@ -338,6 +336,14 @@ class Connection:
         return url
 
 
+def may_bypass_httpx(call: Call) -> bool:
+    """
+    A direct connection cannot hold back a body for a slow reader, and checks no path or name of a header. A patch of httpx must
+    see single requests, which show whether bulk requests may go without it.
+    """
+    return call.is_bulk or not (call.is_raw or call.is_streamed or is_httpx_patched())
+
+
 def credentials_in(headers: httpx.Headers) -> dict[str, str]:
     return {name: value for name, value in headers.items() if not ANONYMOUS_HEADER.fullmatch(name)}
 
@@ -347,7 +353,7 @@ def describe(node: str, call: Call) -> str:
     return f"{call.method} {node}{call.path.partition('?')[0]}"
 
 
-def is_foreign(response: httpx.Response, call: Call) -> bool:
+def is_foreign(response: Response, call: Call) -> bool:
     """Whether a write got some server's page. Weir acknowledges without a body, but a gateway may add one."""
     if call.method in READS or call.is_raw or call.is_bulk:
         return False

@@ -9,10 +9,9 @@ import httpx
 
 from . import _bulk as bulk
 from ._connection import NOT_SENT, Call, Connection, Progress, describe, log, refused, unanswered
-from ._direct import DirectResponse
 from ._errors import WeirError, is_problem
 from ._items import Item
-from ._pool import retire_connection
+from ._pool import Response, as_httpx, retire_connection
 from ._repeat import is_worth_repeating
 
 # After so many bulk requests in a row that Weir has not answered, the route counts as missing.
@@ -24,8 +23,6 @@ MAX_FRUITLESS_REQUESTS = 2
 # The pause between two probes of a missing route doubles from the first value to the second.
 MIN_PROBE_SECONDS = 0.25
 MAX_PROBE_SECONDS = 30
-
-Results = httpx.Response | DirectResponse
 
 
 class Route:
@@ -109,15 +106,15 @@ class Delivery:
                     pass
             self.routes[node].note_success()
 
-    async def _open(self, node: str, call: Call, request: Progress) -> Results:
-        response = await self._connection.attempt_bulk(node, call, request)
-        if isinstance(response, httpx.Response) and not bulk.has_results(response):
+    async def _open(self, node: str, call: Call, request: Progress) -> Response:
+        response = await self._connection.attempt(node, call, request)
+        if not bulk.has_results(response):
             await response.aclose()
             request.is_outcome_unknown = True
-            raise WeirError(f"{describe(node, call)}: the response did not come from Weir", response=response)
+            raise WeirError(f"{describe(node, call)}: the response did not come from Weir", response=as_httpx(response))
         return response
 
-    async def _read_results(self, node: str, response: Results, pending: dict[int, Item], request: Progress) -> None:
+    async def _read_results(self, node: str, response: Response, pending: dict[int, Item], request: Progress) -> None:
         """Removes each item from `pending` as its result arrives."""
         rest = b""
         async for chunk in response.aiter_bytes():

@@ -1,16 +1,21 @@
 """
-The connections for bulk requests, which speak HTTP/1.1 directly on asyncio.
+Connections that speak HTTP/1.1 directly on asyncio.
 
 The transport of httpx takes a dozen turns of the event loop for each request, and in each of them its thread may have to wait for
-the interpreter's lock. Together with its objects for a request and a response, they would be most of the sender's CPU time.
+the interpreter's lock. Together with its objects for a request and a response, they would be most of a request's CPU time.
 """
 
 import asyncio
+import contextlib
+import json
 import math
+import select
+import socket
 import ssl
-from collections.abc import AsyncIterator
-from typing import cast
+from collections.abc import AsyncIterator, Iterator
+from typing import Any, cast
 
+import anyio.abc
 import httpx
 
 from ._http1 import Head, ResponseParser
@@ -33,11 +38,13 @@ class DirectPool:
         # All connections read into this. Otherwise asyncio maps and unmaps 256 KiB for each read.
         self._scratch = memoryview(bytearray(READ_BYTES))
 
-    async def send(self, request: bytes, connect_seconds: float, silence_seconds: float) -> "DirectResponse":
+    async def send(
+        self, request: bytes, is_head: bool, connect_seconds: float, silence_seconds: float
+    ) -> "DirectResponse":
         wire = self._take_idle() or await self._connect(connect_seconds)
         self._busy.add(wire)
         try:
-            return DirectResponse(await wire.exchange(request, silence_seconds), wire, self)
+            return DirectResponse(await wire.exchange(request, is_head, silence_seconds), wire, self)
         except BaseException:
             self.give_back(wire)
             raise
@@ -61,7 +68,7 @@ class DirectPool:
     def _take_idle(self) -> "Wire | None":
         while self._idle:
             wire = self._idle.pop()
-            if wire.is_reusable():
+            if wire.is_reusable() and not wire.is_stale():
                 return wire
             wire.close()
         return None
@@ -72,18 +79,15 @@ class DirectPool:
 
     async def _connect(self, timeout: float) -> "Wire":
         is_secure = self._url.scheme == "https"
+        host = self._url.raw_host.decode()
         if is_secure:
             self._context.set_alpn_protocols(["http/1.1"])
+        tls: dict[str, Any] = {"ssl": self._context, "server_hostname": host} if is_secure else {}
         try:
             # As in httpx, the handshake gets as much time again.
             async with asyncio.timeout(2 * timeout if is_secure else timeout):
-                _, wire = await asyncio.get_running_loop().create_connection(
-                    lambda: Wire(self._scratch),
-                    self._url.raw_host.decode(),
-                    self._url.port or (443 if is_secure else 80),
-                    ssl=self._context if is_secure else None,
-                    happy_eyeballs_delay=NEXT_ADDRESS_SECONDS,
-                )
+                peer = await peer_options(host, self._url.port or (443 if is_secure else 80))
+                _, wire = await asyncio.get_running_loop().create_connection(lambda: Wire(self._scratch), **peer, **tls)
         except TimeoutError as cause:
             raise httpx.ConnectTimeout("the connection attempt timed out") from cause
         except OSError as cause:
@@ -96,6 +100,11 @@ class DirectResponse(httpx.AsyncByteStream):
 
     def __init__(self, head: Head, wire: "Wire", pool: DirectPool) -> None:
         self.head = head
+        self.status_code = head.status
+        self.headers = head.fields
+        self.is_success = head.status < 300
+        # The body, after `aread`.
+        self.content = b""
         self.extensions = {"retire": wire.retire}
         self._wire = wire
         self._pool: DirectPool | None = pool
@@ -110,6 +119,15 @@ class DirectResponse(httpx.AsyncByteStream):
 
     def aiter_bytes(self) -> AsyncIterator[bytes]:
         return self
+
+    async def aread(self) -> None:
+        pieces = []
+        while piece := await self._wire.read():
+            pieces.append(piece)
+        self.content = b"".join(pieces)
+
+    def json(self) -> Any:
+        return json.loads(self.content)
 
     async def aclose(self) -> None:
         pool, self._pool = self._pool, None
@@ -127,6 +145,7 @@ class Wire(asyncio.BufferedProtocol):
         self._buffer = bytearray()
         self._response = ResponseParser(self._buffer)
         self._is_lost = False
+        self._cause_of_loss: Exception | None = None
         self._timeout = 0.0
         # While a response is awaited. Its result says whether anything has happened in time.
         self._arrival: asyncio.Future[bool] | None = None
@@ -147,6 +166,7 @@ class Wire(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_lost = True
+        self._cause_of_loss = exc
         self.buffer_updated(0)
         if self._timer:
             self._timer.cancel()
@@ -164,14 +184,20 @@ class Wire(asyncio.BufferedProtocol):
 
     def is_reusable(self) -> bool:
         is_idle = self._response.has_ended and self._response.keeps_alive
-        return is_idle and not (self._buffer or self._transport.is_closing())
+        # A refusal may come before the end of the upload.
+        return is_idle and not (self._buffer or self._transport.is_closing() or self._transport.get_write_buffer_size())
 
-    async def exchange(self, request: bytes, timeout: float) -> Head:
+    def is_stale(self) -> bool:
+        """An application's loop may have been blocked or stopped, and so have missed the end of an idle connection."""
+        connected = self._transport.get_extra_info("socket")
+        return self._loop.time() >= self._deadline or connected is None or is_readable(connected.fileno())
+
+    async def exchange(self, request: bytes, is_head: bool, timeout: float) -> Head:
         try:
             if self._transport.is_closing():
                 raise httpx.ConnectError("the connection was closed at once")
             self._timeout = timeout
-            self._response = ResponseParser(self._buffer)
+            self._response = ResponseParser(self._buffer, is_head)
             self._transport.write(request)
             while not (self._buffer and (head := self._response.take_head())):
                 await self._receive()
@@ -187,7 +213,7 @@ class Wire(asyncio.BufferedProtocol):
             while not response.has_ended:
                 if piece := response.take_body():
                     return piece
-                if response.has_ended or (self._is_lost and response.ends_with_connection):
+                if response.has_ended or (self._is_lost and response.ends_with_connection and not self._cause_of_loss):
                     break
                 await self._receive()
         except httpx.TransportError:
@@ -196,6 +222,8 @@ class Wire(asyncio.BufferedProtocol):
         return b""
 
     async def _receive(self) -> None:
+        if self._cause_of_loss:
+            raise httpx.ReadError(str(self._cause_of_loss)) from self._cause_of_loss
         if self._is_lost:
             raise httpx.RemoteProtocolError("the connection has ended early")
         self._arrival = self._loop.create_future()
@@ -225,3 +253,37 @@ class Wire(asyncio.BufferedProtocol):
             self.close()
         elif not self._arrival.done():
             self._arrival.set_result(False)
+
+
+async def peer_options(host: str, port: int) -> dict[str, Any]:
+    """The arguments with which the running loop connects to the first of a host's addresses that responds."""
+    if isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop):
+        return {"host": host, "port": port, "happy_eyeballs_delay": NEXT_ADDRESS_SECONDS}
+    # uvloop would spend the whole timeout on one address.
+    with keeping_cancellation():
+        async with await anyio.connect_tcp(host, port, happy_eyeballs_delay=NEXT_ADDRESS_SECONDS) as stream:
+            connected: socket.socket = stream.extra(anyio.abc.SocketAttribute.raw_socket).dup()
+    return {"sock": connected}
+
+
+def is_readable(descriptor: int) -> bool:
+    # Windows has no `poll`. Elsewhere, `select` refuses large descriptors.
+    if not hasattr(select, "poll"):
+        return bool(select.select([descriptor], [], [], 0)[0])
+    poll = select.poll()
+    poll.register(descriptor, select.POLLIN)
+    return bool(poll.poll(0))
+
+
+@contextlib.contextmanager
+def keeping_cancellation() -> Iterator[None]:
+    """anyio cancels the task to end a connect. Versions such as 4.4 then swallow a cancellation of the same turn too."""
+    task = cast(asyncio.Task[object], asyncio.current_task())
+    before = task.cancelling()
+    try:
+        yield
+    except Exception:
+        if task.cancelling() <= before:
+            raise
+    if task.cancelling() > before:
+        raise asyncio.CancelledError

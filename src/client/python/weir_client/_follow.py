@@ -6,7 +6,7 @@ import inspect
 import json
 import math
 import time
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import replace
 from typing import Any
@@ -204,7 +204,7 @@ async def read_live(
         await response.aclose()
 
 
-def batch_of(messages: list[Any], start: str | None, control: dict[str, Any], headers: httpx.Headers) -> Batch:
+def batch_of(messages: list[Any], start: str | None, control: dict[str, Any], headers: Mapping[str, str]) -> Batch:
     return Batch(
         messages=messages,
         start=start or control["streamNextOffset"],

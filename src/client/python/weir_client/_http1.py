@@ -1,5 +1,5 @@
 """
-The part of HTTP/1.1 that a bulk request needs (RFC 9112), without any I/O.
+The part of HTTP/1.1 that the client's own requests need (RFC 9112), without any I/O.
 
 h11 checks every byte of every header in Python, which took a third of the sender's CPU time.
 """
@@ -14,9 +14,6 @@ MAX_HEAD_BYTES = 100 * 1024
 LINE_END = b"\r\n"
 HEAD_END = b"\r\n\r\n"
 STATUS_LINE = re.compile(rb"HTTP/1\.([01]) ([1-5]\d\d)(?:[ \r]|$)")
-DECISIVE_FIELD = re.compile(
-    rb"\n(content-(?:length|type|encoding)|transfer-encoding|connection|set-cookie):[ \t]*([^\r]*)"
-)
 CHUNK_LINE = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;.*)?")
 FORBIDDEN_IN_VALUE = re.compile(r"[^\t -~]")
 STATUSES_WITHOUT_BODY = (204, 304)
@@ -24,32 +21,43 @@ STATUSES_WITHOUT_BODY = (204, 304)
 
 class Head(NamedTuple):
     status: int
-    # Those of `DECISIVE_FIELD`, in lower case.
-    fields: dict[bytes, bytes]
+    # By their names in lower case. Of a repeated one, it has only the last.
+    fields: dict[str, str]
     text: bytes
 
-    def headers(self) -> list[tuple[bytes, bytes]]:
+    def all_fields(self) -> list[tuple[bytes, bytes]]:
         fields = (line.partition(b":") for line in self.text.split(LINE_END)[1:])
         return [(name, value.strip()) for name, _, value in fields]
 
 
-def encode_post(path: bytes, headers: Mapping[str, str], body: bytes) -> bytes:
+def parse_fields(head: bytes) -> dict[str, str]:
+    fields = {}
+    for line in head.decode("ascii", "backslashreplace").split("\r\n")[1:]:
+        name, _, value = line.partition(":")
+        fields[name.lower()] = value.strip()
+    return fields
+
+
+def encode_request(method: str, target: str, headers: Mapping[str, str], body: bytes) -> bytes:
+    """`target` is percent-encoded already."""
     if FORBIDDEN_IN_VALUE.search("".join(headers.values())):
         raise httpx.LocalProtocolError("a header has a character that HTTP does not allow")
-    fields = "\r\n".join(map(": ".join, headers.items())).encode()
-    return b"POST %b HTTP/1.1\r\n%b\r\ncontent-length: %d\r\n\r\n%b" % (path, fields, len(body), body)
+    fields = "\r\n".join(map(": ".join, headers.items()))
+    length = f"content-length: {len(body)}\r\n" if body or method in ("POST", "PUT") else ""
+    return f"{method} {target} HTTP/1.1\r\n{fields}\r\n{length}\r\n".encode() + body
 
 
 class ResponseParser:
     """Takes one response from the beginning of a buffer, as far as it has arrived."""
 
-    def __init__(self, buffer: bytearray) -> None:
+    def __init__(self, buffer: bytearray, is_for_head: bool = False) -> None:
         self.has_ended = False
         # Whether the connection may carry another request afterwards.
         self.keeps_alive = False
         # Whether only the end of the connection ends the body.
         self.ends_with_connection = False
         self._buffer = buffer
+        self._is_for_head = is_for_head
         self._is_chunked = False
         # What is left of the body, or of its current chunk.
         self._left_bytes = 0
@@ -62,7 +70,7 @@ class ResponseParser:
             if not match:
                 raise httpx.RemoteProtocolError("the response is not HTTP/1.1")
             if (status := int(match[2])) >= 200:
-                head = Head(status, dict(DECISIVE_FIELD.findall(text.lower())), text)
+                head = Head(status, parse_fields(text), text)
                 self._begin_body(head, is_persistent=match[1] == b"1")
                 return head
         return None
@@ -85,19 +93,19 @@ class ResponseParser:
 
     def _begin_body(self, head: Head, is_persistent: bool) -> None:
         headers = head.fields
-        length = headers.get(b"content-length")
-        if head.status in STATUSES_WITHOUT_BODY:
+        length = headers.get("content-length")
+        if self._is_for_head or head.status in STATUSES_WITHOUT_BODY:
             self.has_ended = True
-        elif headers.get(b"transfer-encoding", b"").rstrip() == b"chunked":
+        elif headers.get("transfer-encoding", "").lower() == "chunked":
             self._is_chunked = True
         elif length is None:
             self.ends_with_connection = True
-        elif length.rstrip().isdigit():
+        elif length.isdecimal():
             self._left_bytes = int(length)
             self.has_ended = not self._left_bytes
         else:
             raise httpx.RemoteProtocolError("the response has an invalid Content-Length")
-        closes = self.ends_with_connection or b"close" in headers.get(b"connection", b"")
+        closes = self.ends_with_connection or "close" in headers.get("connection", "").lower()
         self.keeps_alive = is_persistent and not closes
 
     def _read_chunk_line(self, line: bytes) -> None:

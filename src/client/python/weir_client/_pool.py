@@ -12,17 +12,25 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from functools import partial
-from typing import Any, Generic, Protocol, TypeVar, cast
+from operator import attrgetter
+from types import FunctionType
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar, cast
 
+import httpcore
 import httpx
 
-from ._direct import IDLE_SECONDS, DirectPool, DirectResponse
-from ._http1 import encode_post
-from ._request_log import log_direct_post
+from ._direct import IDLE_SECONDS, DirectPool, DirectResponse, keeping_cancellation
+from ._http1 import encode_request
+from ._request_log import log_direct_request
 from ._runner import is_background, run_on
 
 Transport = httpx.AsyncBaseTransport
-RESULTS_TYPE = "application/x-ndjson"
+Response = httpx.Response | DirectResponse
+
+# Where tracers, mocks and applications patch the two libraries.
+client_methods = attrgetter("__init__", "build_request", "send", "_send_single_request", "_transport_for_url")
+LIBRARIES = ("httpx.", "httpcore.")
+TRANSPORTS = (httpx.AsyncHTTPTransport, httpcore.AsyncConnectionPool, httpcore.AsyncHTTPConnection)
 
 
 class Closable(Protocol):
@@ -41,6 +49,25 @@ class Cookies(httpx.Cookies):
             super().extract_cookies(response)
 
 
+class Origin(NamedTuple):
+    """A node that is reached without a proxy. Parsing its URL for each request would be a large part of the cost."""
+
+    node: str
+    url: httpx.URL
+    # What precedes the paths of its routes.
+    prefix: str
+    headers: dict[str, str]
+
+
+def is_httpx_patched() -> bool:
+    """A patch may be older than this module, and a wrapper may have the original's name. Only its globals give it away."""
+    methods = [*client_methods(PoolingClient.__base__), *[each.handle_async_request for each in TRANSPORTS]]
+    for method in methods:
+        if type(method) is not FunctionType or not method.__globals__.get("__name__", "").startswith(LIBRARIES):
+            return True
+    return False
+
+
 class PoolingClient(httpx.AsyncClient):
     """httpx ignores the proxy variables if it is given a transport, so this wraps the transports that it makes itself."""
 
@@ -51,8 +78,7 @@ class PoolingClient(httpx.AsyncClient):
         self._cookies: Cookies = Cookies()
         # Set once a request has left with other credentials than it was given.
         self.adds_credentials = False
-        # Firewalls refuse a request without these.
-        self._usual_headers = {name: self.headers[name] for name in ["accept", "user-agent"]}
+        self._origins: dict[str, Origin | None] = {}
         self._direct_pools = ByLoop[DirectPool]()
 
     def refuse_cookies(self) -> None:
@@ -60,28 +86,43 @@ class PoolingClient(httpx.AsyncClient):
         self._cookies.is_in_use = False
         self._cookies.clear()
 
-    def is_direct(self, url: httpx.URL) -> bool:
-        """Whether no proxy variable applies."""
-        return self._transport_for_url(url) is self._transport
+    def direct_origin(self, node: str) -> Origin | None:
+        """Returns nothing if a proxy variable applies."""
+        if node not in self._origins:
+            url = httpx.URL(node)
+            # Firewalls refuse a request without the first two.
+            usual = {name: self.headers[name] for name in ["accept", "user-agent", "accept-encoding"]}
+            origin = Origin(node, url, url.raw_path.decode().rstrip("/"), {"host": url.netloc.decode(), **usual})
+            self._origins[node] = origin if self._transport_for_url(url) is self._transport else None
+        return self._origins[node]
 
-    async def post_directly(
-        self, url: httpx.URL, headers: dict[str, str], body: bytes, connect_seconds: float, silence_seconds: float
-    ) -> DirectResponse | httpx.Response:
-        """Only plain results of a bulk request come as a `DirectResponse`."""
-        host = url.netloc.decode()
-        headers = {"host": host, **self._usual_headers, **headers}
-        if self._cookies and (cookie := httpx.Request("POST", url, cookies=self._cookies).headers.get("cookie")):
+    async def send_directly(
+        self,
+        origin: Origin,
+        method: str,
+        path: str,
+        headers: dict[str, str],
+        body: bytes,
+        connect_seconds: float,
+        silence_seconds: float,
+    ) -> Response:
+        """Only a plain success comes as a `DirectResponse`. httpx decodes the others, and takes their cookies."""
+        headers = origin.headers | headers
+        url = origin.node + path
+        if self._cookies and (cookie := httpx.Request(method, url, cookies=self._cookies).headers.get("cookie")):
             headers["cookie"] = cookie
-        pool = self._direct_pools.get((url.scheme, host), lambda: DirectPool(url, self._context))
-        direct = await pool.send(encode_post(url.raw_path, headers, body), connect_seconds, silence_seconds)
-        status, fields, _ = direct.head
-        log_direct_post(url, status)
-        is_plain = b"content-encoding" not in fields and b"set-cookie" not in fields
-        if is_plain and status == 200 and fields.get(b"content-type") == RESULTS_TYPE.encode():
+        pool = self._direct_pools.get(origin.node, lambda: DirectPool(origin.url, self._context))
+        encoded = encode_request(method, origin.prefix + path, headers, body)
+        direct = await pool.send(encoded, method == "HEAD", connect_seconds, silence_seconds)
+        log_direct_request(method, url, direct.status_code)
+        if direct.is_success and "content-encoding" not in direct.headers and "set-cookie" not in direct.headers:
             return direct
-        request = httpx.Request("POST", url)
         response = httpx.Response(
-            status, headers=direct.head.headers(), stream=direct, request=request, extensions=direct.extensions
+            direct.status_code,
+            headers=direct.head.all_fields(),
+            stream=direct,
+            request=httpx.Request(method, url),
+            extensions=direct.extensions,
         )
         self._cookies.extract_cookies(response)
         return response
@@ -217,23 +258,16 @@ class Body(httpx.AsyncByteStream):
             await self._pool.give_back(self._transport, is_reusable)
 
 
-def retire_connection(response: httpx.Response | DirectResponse) -> None:
+def as_httpx(response: Response) -> httpx.Response:
+    """For an error, which needs no more of a success than its head."""
+    if isinstance(response, DirectResponse):
+        return httpx.Response(response.status_code, headers=response.head.all_fields())
+    return response
+
+
+def retire_connection(response: Response) -> None:
     """Closes the connection after this response."""
     response.extensions["retire"]()
-
-
-@contextlib.contextmanager
-def keeping_cancellation() -> Iterator[None]:
-    """anyio cancels the task to end a connect. Versions such as 4.4 then swallow a cancellation of the same turn too."""
-    task = cast(asyncio.Task[object], asyncio.current_task())
-    before = task.cancelling()
-    try:
-        yield
-    except Exception:
-        if task.cancelling() <= before:
-            raise
-    if task.cancelling() > before:
-        raise asyncio.CancelledError
 
 
 @contextlib.contextmanager

@@ -4,6 +4,7 @@ import contextlib
 import math
 import random
 import time
+from collections.abc import Mapping
 from email.utils import parsedate_to_datetime
 
 import httpx
@@ -18,7 +19,7 @@ MAX_SLOWDOWN_SECONDS = 0.4
 SLOWDOWN_HALF_LIFE_SECONDS = 5
 
 
-def is_repeatable(method: str, headers: httpx.Headers, has_body: bool) -> bool:
+def is_repeatable(method: str, headers: Mapping[str, str], has_body: bool) -> bool:
     """Whether a request does no harm if it takes effect twice."""
     if method == "PUT":
         # Its repetition would be refused because of the first attempt.
@@ -31,7 +32,7 @@ def is_repeatable(method: str, headers: httpx.Headers, has_body: bool) -> bool:
     return is_idempotent_post(headers, has_body) and not needs_incarnation(method, headers, has_body)
 
 
-def needs_incarnation(method: str, headers: httpx.Headers, has_body: bool) -> bool:
+def needs_incarnation(method: str, headers: Mapping[str, str], has_body: bool) -> bool:
     """Whether a POST could be repeated, except that another stream may have the name by then."""
     if method != "POST" or "stream-incarnation" in headers:
         return False
@@ -39,7 +40,7 @@ def needs_incarnation(method: str, headers: httpx.Headers, has_body: bool) -> bo
     return is_idempotent_post(headers, has_body) and headers.get("producer-seq", "0") == "0"
 
 
-def is_idempotent_post(headers: httpx.Headers, has_body: bool) -> bool:
+def is_idempotent_post(headers: Mapping[str, str], has_body: bool) -> bool:
     if "producer-id" in headers:
         return True
     if "weir-trim-before" in headers:

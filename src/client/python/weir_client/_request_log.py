@@ -6,8 +6,6 @@ import re
 from collections.abc import Iterator
 from contextvars import ContextVar
 
-import httpx
-
 _httpx_log = logging.getLogger("httpx")
 _is_own_request = ContextVar("weir_client_request", default=False)
 
@@ -24,9 +22,9 @@ def logged_at_debug() -> Iterator[None]:
             _is_own_request.reset(token)
 
 
-def log_direct_post(url: httpx.URL, status: int) -> None:
+def log_direct_request(method: str, url: str, status: int) -> None:
     """The line that httpx would log for a request that has bypassed it."""
-    _httpx_log.debug('HTTP Request: POST %s "HTTP/1.1 %d"', url, status)
+    _httpx_log.debug('HTTP Request: %s %s "HTTP/1.1 %d"', method, url, status)
 
 
 def _demote(record: logging.LogRecord) -> bool:

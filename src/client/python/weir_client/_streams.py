@@ -11,6 +11,7 @@ import httpx
 from ._connection import Call, Connection, Fields, checked
 from ._errors import MISSING, WeirError, as_restart, restart_error
 from ._messages import JSON_TYPE, body_of, decode, format_of
+from ._pool import Response, as_httpx
 from ._producer import FenceOptions, bound_to_lease, identity_of
 
 # An offset that only this package knows. Unlike `-1`, it is refused once the stream has lost its beginning.
@@ -118,7 +119,7 @@ def tail_of(headers: Mapping[str, str]) -> str:
     return headers["stream-next-offset"]
 
 
-def info_of(headers: httpx.Headers) -> StreamInfo:
+def info_of(headers: Mapping[str, str]) -> StreamInfo:
     timeout = headers.get("weir-writer-timeout")
     ttl = headers.get("stream-ttl")
     expires_at = headers.get("stream-expires-at")
@@ -136,9 +137,8 @@ def info_of(headers: httpx.Headers) -> StreamInfo:
     )
 
 
-def position_of(headers: httpx.Headers) -> Position:
-    info = info_of(headers)
-    return Position(offset=info.offset, incarnation=info.incarnation)
+def position_of(headers: Mapping[str, str]) -> Position:
+    return Position(offset=tail_of(headers), incarnation=headers.get("stream-incarnation", ""))
 
 
 def end_of(headers: Mapping[str, str]) -> str:
@@ -153,7 +153,7 @@ def condition_headers(conditions: Conditions) -> Fields:
     }
 
 
-async def put(connection: Connection, name: str, options: CreateOptions) -> httpx.Response:
+async def put(connection: Connection, name: str, options: CreateOptions) -> Response:
     options = checked(options, CreateOptions)
     source = options.get("forked_from")
     expires_at = options.get("expires_at")
@@ -204,9 +204,7 @@ async def append(connection: Connection, name: str, messages: Sequence[object], 
     return Position(offset=end_of(response.headers), incarnation=position_of(response.headers).incarnation)
 
 
-async def post(
-    connection: Connection, name: str, body: bytes, options: AppendOptions, producer: Fields
-) -> httpx.Response:
+async def post(connection: Connection, name: str, body: bytes, options: AppendOptions, producer: Fields) -> Response:
     headers = {
         **condition_headers(options),
         **producer,
@@ -232,11 +230,11 @@ async def require_head(connection: Connection, name: str, incarnation: str | Non
     return info_of((await connection.call(call)).headers)
 
 
-def require_acknowledgement(response: httpx.Response) -> None:
+def require_acknowledgement(response: Response) -> None:
     """Any server may respond with an empty success, but only Weir names the stream's incarnation."""
     if "stream-incarnation" not in response.headers:
         message = "the response has no Stream-Incarnation: check that the URL points to Weir"
-        raise WeirError(message, response=response, is_outcome_unknown=True)
+        raise WeirError(message, response=as_httpx(response), is_outcome_unknown=True)
 
 
 async def head(connection: Connection, name: str) -> StreamInfo | None:
@@ -273,7 +271,7 @@ async def incarnation_of(connection: Connection, name: str) -> str | None:
         raise
 
 
-def check_start(name: str, offset: str, headers: httpx.Headers) -> None:
+def check_start(name: str, offset: str, headers: Mapping[str, str]) -> None:
     """`-1` reads from the oldest message, and so does `snapshot` without one at a node of 0.1.0. For some readers, that must be the first."""
     if "stream-earliest-offset" not in headers:
         return
@@ -298,7 +296,7 @@ def read_call(name: str, start: ReadOptions, **parameters: str | int | None) -> 
     return Call("GET", stream_path(name), query, {"stream-incarnation": start.get("incarnation") or None})
 
 
-async def get(connection: Connection, name: str, start: ReadOptions, **parameters: str | int | None) -> httpx.Response:
+async def get(connection: Connection, name: str, start: ReadOptions, **parameters: str | int | None) -> Response:
     try:
         return await connection.call(read_call(name, start, **parameters))
     except WeirError as error:

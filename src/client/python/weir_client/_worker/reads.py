@@ -15,6 +15,7 @@ from .._bulk import error_response, has_results, in_requests
 from .._connection import Call, Connection, Progress, refused
 from .._errors import WeirError
 from .._messages import JSON_TYPE, encode_json, format_of
+from .._pool import Response
 from .._tasks import start_task
 from .subscription import Subscription, TakenStream
 
@@ -99,7 +100,7 @@ class Reads:
                     read.result.set_exception(failure)
 
 
-async def receive(connection: Connection, response: httpx.Response, reads: list[Read]) -> list[Read]:
+async def receive(connection: Connection, response: Response, reads: list[Read]) -> list[Read]:
     """Returns the reads to repeat."""
     node = connection.nodes.current
     repeated = []
@@ -126,7 +127,7 @@ async def receive(connection: Connection, response: httpx.Response, reads: list[
     return repeated
 
 
-async def lines_of(response: httpx.Response) -> AsyncIterator[bytes]:
+async def lines_of(response: Response) -> AsyncIterator[bytes]:
     """The lines of httpx would also end at U+2028 within a message."""
     unfinished: list[bytes] = []
     async for piece in response.aiter_bytes():

@@ -9,6 +9,7 @@ from urllib.parse import quote, unquote
 from .._connection import Call, Connection
 from .._errors import WeirError
 from .._messages import JSON_TYPE, encode_json
+from .._pool import as_httpx
 from .._streams import stream_path
 from .options import Job
 
@@ -85,4 +86,4 @@ class Subscription:
         with contextlib.suppress(ValueError):
             if isinstance(result := response.json(), dict) and field in result:
                 return result
-        raise WeirError(f"{method} {call.path}: check that the URL points to Weir", response=response)
+        raise WeirError(f"{method} {call.path}: check that the URL points to Weir", response=as_httpx(response))
