@@ -1,11 +1,12 @@
 //! The redb backend compresses rows. A store with the last release's rules does not, and serves as the comparison.
 
 use std::fs;
+use std::time::Instant;
 
 use bytes::Bytes;
 use weir_protocol::ReadFrom;
 use weir_protocol::feature::OLDEST_SERVED_VERSION;
-use weir_storage::{Dropped, RedbOptions, RedbStorage, RulesVersion, ScrubCursor};
+use weir_storage::{DiskPressure, Dropped, Reclaimed, RedbOptions, RedbStorage, RulesVersion, ScrubCursor};
 
 use crate::commands;
 use crate::erasure::erase;
@@ -76,6 +77,18 @@ fn events_take_a_fraction_and_are_read_from_any_offset() {
         from = ReadFrom::At(read.next_offset);
     }
     assert_healthy(&**store.storage());
+}
+
+#[test]
+fn short_rows_fill_most_of_their_pages() {
+    let text = message(&events(70).concat().repeat(36));
+    let mut store = empty(RulesVersion::NEWEST);
+    let create = |number| commands::create(name(&format!("s{number}")), text_stream().with(text.clone()));
+    store.apply((0..300).map(create).collect());
+    store.reopen();
+    while store.replica().reclaim(Instant::now(), DiskPressure::High).unwrap() == Reclaimed::More {}
+    let share = exported(&store).len() as f64 / store.replica().disk_usage().unwrap().live_bytes as f64;
+    assert!(share > 0.65, "{share}");
 }
 
 #[test]

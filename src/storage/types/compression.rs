@@ -25,8 +25,13 @@ impl Default for Compressor {
 impl Compressor {
     /// Compresses `data` into one frame. `None` unless that saves a fifth: less is not worth decompressing it at every read.
     pub fn compress(&mut self, data: &[u8]) -> Option<Vec<u8>> {
-        let frame = self.0.as_mut()?.compress(data).ok()?;
+        let frame = self.frame(data)?;
         (frame.len() <= data.len() / 5 * 4).then_some(frame)
+    }
+
+    /// Compresses `data` into one frame, whatever that saves.
+    pub(crate) fn frame(&mut self, data: &[u8]) -> Option<Vec<u8>> {
+        self.0.as_mut()?.compress(data).ok()
     }
 }
 
@@ -41,14 +46,22 @@ pub(crate) fn frame_bytes(data: &[u8]) -> Option<usize> {
     zstd::zstd_safe::find_frame_compressed_size(data).ok()
 }
 
-/// `None` if the frame is damaged, or has more than `max_bytes`.
+/// The content of one frame, or of several in a row. `None` if one is damaged, or if they have more than `max_bytes`.
 #[must_use]
-pub fn decompress(frame: &[u8], max_bytes: u64) -> Option<Bytes> {
-    let bytes = zstd::zstd_safe::get_frame_content_size(frame).ok()??;
+pub fn decompress(frames: &[u8], max_bytes: u64) -> Option<Bytes> {
+    let mut bytes = 0_u64;
+    let mut rest = frames;
+    loop {
+        bytes = bytes.checked_add(zstd::zstd_safe::get_frame_content_size(rest).ok()??)?;
+        rest = rest.get(frame_bytes(rest)?..)?;
+        if rest.is_empty() {
+            break;
+        }
+    }
     if bytes > max_bytes {
         return None;
     }
     let bytes = usize::try_from(bytes).ok()?;
-    let plain = DECOMPRESSOR.with_borrow_mut(|decompressor| decompressor.decompress(frame, bytes));
+    let plain = DECOMPRESSOR.with_borrow_mut(|decompressor| decompressor.decompress(frames, bytes));
     plain.ok().map(Bytes::from)
 }

@@ -14,8 +14,11 @@ use super::tables::{
 };
 use super::{fault, freed, uncompressed};
 use crate::types::error::StorageError;
-use crate::types::row::Packer;
+use crate::types::row::{Packer, Row};
 use crate::types::version::RulesVersion;
+
+/// So many bytes of rows are reordered at a time: enough for many pages, and less than a full row.
+const REORDERED_BYTES: usize = 120 << 10;
 
 /// How durable a commit is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,16 +75,7 @@ pub(super) fn write(
         }
     }
     if !memtable.rows.is_empty() {
-        let mut writer = RowWriter::open(transaction, rules)?;
-        let mut packer = Packer::default();
-        for (id, rows) in page_filling(memtable.rows.iter()) {
-            for row in rows.values() {
-                packer.add(row.start, row.continues, row.lengths.iter(), &row.payload);
-                // Packing copies the payload. Writing each row at once keeps that copy small, and in the CPU's cache.
-                writer.insert(*id, &packer.take_full())?;
-            }
-            writer.insert(*id, &packer.finish())?;
-        }
+        write_rows(RowWriter::open(transaction, rules)?, memtable)?;
     }
     if !memtable.producers.is_empty() {
         let mut producers = transaction.open_table(PRODUCERS).map_err(fault)?;
@@ -124,6 +118,34 @@ pub(super) fn write(
         freed::write(transaction, memtable, rules)?;
     }
     write_index(transaction, memtable)
+}
+
+fn write_rows(mut writer: RowWriter<'_>, memtable: &Memtable) -> Result<(), StorageError> {
+    let mut waiting = Vec::new();
+    let mut waiting_bytes = 0;
+    let mut write = |id, rows: Vec<Row>| {
+        for row in rows {
+            let stored = writer.encode(id, &row);
+            waiting_bytes += stored.iter().map(|(_, value)| value.len()).sum::<usize>();
+            waiting.extend(stored);
+            if waiting_bytes >= REORDERED_BYTES {
+                writer.insert_stored(page_filling(waiting.iter()))?;
+                waiting.clear();
+                waiting_bytes = 0;
+            }
+        }
+        Ok::<_, StorageError>(())
+    };
+    let mut packer = Packer::default();
+    for (id, rows) in &memtable.rows {
+        for row in rows.values() {
+            packer.add(row.start, row.continues, row.lengths.iter(), &row.payload);
+            // Packing copies the payload. Writing each row at once keeps that copy small, and in the CPU's cache.
+            write(*id, packer.take_full())?;
+        }
+        write(*id, packer.finish())?;
+    }
+    writer.insert_stored(page_filling(waiting.iter())).map(drop)
 }
 
 /// Reorders sorted items so that they fill redb's pages better: three of five first, then the others between them. redb

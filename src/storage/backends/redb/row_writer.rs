@@ -42,10 +42,18 @@ impl<'a> RowWriter<'a> {
     pub(super) fn insert(&mut self, id: u64, rows: &[Row]) -> Result<u64, StorageError> {
         let mut bytes = 0;
         for row in rows {
-            let stored = self.compress(id, &row.as_ref()).unwrap_or_else(|| vec![plain(id, row)]);
+            let stored = self.encode(id, row);
             bytes += self.insert_stored(&stored)?;
         }
         Ok(bytes)
+    }
+
+    /// What the table will have for a row.
+    pub(super) fn encode(&mut self, id: u64, row: &Row) -> Vec<Stored> {
+        self.compress(id, &row.as_ref()).unwrap_or_else(|| {
+            let key = row_key(id, row.start);
+            vec![(key, encode_row(&key, row))]
+        })
     }
 
     /// Writes a row of another store, where it has this value. A plain one is compressed if that pays.
@@ -62,11 +70,16 @@ impl<'a> RowWriter<'a> {
     }
 
     /// Returns the size of the values.
-    pub(super) fn insert_stored(&mut self, stored: &[Stored]) -> Result<u64, StorageError> {
+    pub(super) fn insert_stored<'b>(
+        &mut self,
+        stored: impl IntoIterator<Item = &'b Stored>,
+    ) -> Result<u64, StorageError> {
+        let mut bytes = 0;
         for (key, value) in stored {
             self.table.insert(key, value.as_slice()).map_err(fault)?;
+            bytes += value.len() as u64;
         }
-        Ok(stored.iter().map(|(_, value)| value.len() as u64).sum())
+        Ok(bytes)
     }
 
     /// Cuts a row into equal parts, and compresses each. `None` if the first does not compress: the row then stays whole, so that
@@ -98,9 +111,4 @@ impl<'a> RowWriter<'a> {
         }
         Some(parts)
     }
-}
-
-fn plain(id: u64, row: &Row) -> Stored {
-    let key = row_key(id, row.start);
-    (key, encode_row(&key, row))
 }

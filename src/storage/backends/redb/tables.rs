@@ -18,11 +18,12 @@
 //!
 //! ```text
 //! crc32c (4, little-endian) | flags (1) | count (varint) | count x length (varint) | payload
-//! crc32c (4, little-endian) | 2 (1)     | zstd frame of flags, count, lengths and payload
+//! crc32c (4, little-endian) | 2 (1)     | zstd frame of flags, count and lengths | zstd frame of the payload
 //! ```
 //!
 //! The checksum also covers the key, so a value under a wrong key is detected as damage. Flag 1: the row begins inside a
-//! message. The checksum is that of the stored bytes, so no damaged frame is decompressed.
+//! message. The checksum is that of the stored bytes, so no damaged frame is decompressed. In one frame with the
+//! payload, the lengths would take twice the space.
 
 use ::redb::{TableDefinition, WriteTransaction};
 use bytes::{Buf, BufMut, Bytes};
@@ -109,22 +110,20 @@ pub(super) fn row_start(key: &[u8; 16]) -> u64 {
 
 /// A row's value, without compression.
 pub(super) fn encode_row(key: &[u8; 16], row: &Row) -> Vec<u8> {
-    with_checksum(key, without_checksum(row))
-}
-
-/// A row's value, with compression. `None` unless that has half the size, as redb's page runs are powers of two.
-pub(super) fn compress_row(key: &[u8; 16], row: &Row, compressor: &mut Compressor) -> Option<Vec<u8>> {
-    let plain = without_checksum(row);
-    let frame = compressor.compress(&plain[4..])?;
-    (frame.len() <= plain.len() / 2).then(|| with_checksum(key, [&[0, 0, 0, 0, COMPRESSED], &frame[..]].concat()))
-}
-
-fn without_checksum(row: &Row) -> Vec<u8> {
     let mut value = Vec::with_capacity(16 + row.memory_bytes() as usize);
     value.put_u32_le(0);
     row.encode_head(&mut value);
     value.put_slice(&row.payload);
-    value
+    with_checksum(key, value)
+}
+
+/// A row's value, with compression. `None` unless that has half the size, as redb's page runs are powers of two.
+pub(super) fn compress_row(key: &[u8; 16], row: &Row, compressor: &mut Compressor) -> Option<Vec<u8>> {
+    let mut head = Vec::new();
+    row.encode_head(&mut head);
+    let payload = compressor.frame(&row.payload)?;
+    let value = [&[0, 0, 0, 0, COMPRESSED], &compressor.frame(&head)?[..], &payload].concat();
+    (value.len() <= (head.len() + row.payload.len()) / 2).then(|| with_checksum(key, value))
 }
 
 pub(super) fn is_compressed_row(value: &[u8]) -> bool {
