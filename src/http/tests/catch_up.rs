@@ -77,22 +77,29 @@ async fn json_messages_are_counted_only_beyond_max_read_bytes() {
 }
 
 #[tokio::test]
-async fn json_messages_are_counted_only_near_the_tail() {
+async fn json_response_ends_early_only_if_it_cannot_reach_the_tail() {
     let front = Front::with(Settings {
         max_read_bytes: 50_000,
         response_limit: ResponseLimit::Auto,
         ..Settings::default()
     });
-    front.create("s", JSON, &format!("[{}1]", "1,".repeat(239_999))).await;
-    let mut target = path("s");
-    for messages in [25_000, 25_000, 100_000, 90_000] {
-        let response = front.get(&target).await;
-        assert_eq!(
-            serde_json::from_slice::<Vec<u8>>(&response.body).unwrap().len(),
-            messages
-        );
-        assert_eq!(response.header("stream-up-to-date") == "true", messages == 90_000);
-        target = format!("{}?offset={}", path("s"), response.header("stream-next-offset"));
+    let large = vec!["x".repeat(9997); 100];
+    let body = format!(
+        "[{}{}",
+        "1,".repeat(300_000),
+        &serde_json::to_string(&large).unwrap()[1..]
+    );
+    front.create("s", JSON, &body).await;
+    let after_small = format!("offset={}", offset(600_000));
+    for (query, messages) in [
+        ("max_bytes=1000000", 25_000),
+        ("offset=-1", 100_000),
+        (&after_small, 100),
+    ] {
+        let response = front.get(&format!("{}?{query}", path("s"))).await;
+        let values: Vec<serde_json::Value> = serde_json::from_slice(&response.body).unwrap();
+        assert_eq!(values.len(), messages, "{query}");
+        assert_eq!(response.header("stream-up-to-date") == "true", messages == 100);
     }
 }
 

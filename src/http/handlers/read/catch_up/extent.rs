@@ -78,8 +78,8 @@ pub(super) async fn of(
     let mut max_messages = limits
         .max_messages
         .filter(|most| limit > uncounted && (inherits || stream.message_count > *most));
-    // Counting reads the messages a second time. That pays only for a client that may need no further response.
-    if max_messages.is_some_and(|most| limit < goal || likely_messages(&stream, goal - start) > 2 * most) {
+    // Counting reads the messages a second time. That is of no use to a client that needs further responses in any case.
+    if max_messages.is_some() && limit < goal {
         limit = uncounted.max(first_end);
         max_messages = None;
     }
@@ -121,17 +121,6 @@ pub(super) async fn of(
         closed: tail_end.map_or(stream.closed, |tail_end| tail_end.closed),
         ..*first
     })
-}
-
-/// How many messages of the stream's average size have so many bytes.
-fn likely_messages(stream: &StreamMetadata, bytes: u64) -> u64 {
-    let base = stream.fork.as_ref().map_or(0, |(_, base)| base.position());
-    let average = stream
-        .next_offset
-        .position()
-        .saturating_sub(base)
-        .checked_div(stream.message_count);
-    average.and_then(|average| bytes.checked_div(average)).unwrap_or(0)
 }
 
 /// The end of the last message that `fits` and precedes any damage.
