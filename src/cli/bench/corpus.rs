@@ -14,6 +14,8 @@ const CORPUS_BYTES: usize = 1 << 20;
 #[derive(Debug, Args)]
 pub(super) struct SampleOption {
     /// Cut the messages from this file's first MiB, instead of from random letters and digits, which hardly compress
+    ///
+    /// A JSON message is one string, with a space for each byte that is not printable ASCII or needs an escape.
     #[arg(long, value_name = "FILE")]
     sample: Option<PathBuf>,
 }
