@@ -58,6 +58,11 @@ fn digest(store: &Store) -> u128 {
     store.replica().export().unwrap().digest().unwrap()
 }
 
+fn used_share_of_pages(store: &Store) -> f64 {
+    while store.replica().reclaim(Instant::now(), DiskPressure::High).unwrap() == Reclaimed::More {}
+    exported(store).len() as f64 / store.replica().disk_usage().unwrap().live_bytes as f64
+}
+
 fn plain_bytes(messages: &[String]) -> usize {
     messages.iter().map(String::len).sum()
 }
@@ -86,9 +91,21 @@ fn short_rows_fill_most_of_their_pages() {
     let create = |number| commands::create(name(&format!("s{number}")), text_stream().with(text.clone()));
     store.apply((0..300).map(create).collect());
     store.reopen();
-    while store.replica().reclaim(Instant::now(), DiskPressure::High).unwrap() == Reclaimed::More {}
-    let share = exported(&store).len() as f64 / store.replica().disk_usage().unwrap().live_bytes as f64;
+    let share = used_share_of_pages(&store);
     assert!(share > 0.65, "{share}");
+}
+
+#[test]
+fn rows_of_an_older_store_share_pages_once_they_are_compressed() {
+    let text = message(&events(70).concat().repeat(7));
+    let mut store = empty(last_release());
+    let create = |number| commands::create(name(&format!("s{number}")), text_stream().with(text.clone()));
+    store.apply((0..1000).map(create).collect());
+    store.apply(vec![commands::upgrade(RulesVersion::NEWEST)]);
+    store.maintain();
+    store.reopen();
+    let share = used_share_of_pages(&store);
+    assert!(share > 0.6, "{share}");
 }
 
 #[test]

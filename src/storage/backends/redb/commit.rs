@@ -151,7 +151,7 @@ fn write_rows(mut writer: RowWriter<'_>, memtable: &Memtable) -> Result<(), Stor
 /// Reorders sorted items so that they fill redb's pages better: three of five first, then the others between them. redb
 /// splits an overflowing page in halves, so ascending keys leave every page half full. Here the second round fills the
 /// gaps: the files of a hundred thousand new streams become 14 % smaller.
-fn page_filling<T>(sorted: impl Iterator<Item = T> + Clone) -> impl Iterator<Item = T> {
+pub(super) fn page_filling<T>(sorted: impl Iterator<Item = T> + Clone) -> impl Iterator<Item = T> {
     let part = |is_first: bool| {
         let numbered = sorted.clone().enumerate();
         numbered.filter(move |(number, _)| (number % 5 % 2 == 0) == is_first)

@@ -82,7 +82,7 @@ impl Store {
         tracing::info!(
             from_bytes = open.control.file_bytes(),
             to_bytes = self.open().control.file_bytes(),
-            "a store released the disk space of deleted streams"
+            "a store released disk space that it no longer needs"
         );
         Ok(true)
     }

@@ -4,9 +4,10 @@ use std::ops::Bound;
 
 use ::redb::{ReadTransaction, ReadableTable as _, ReadableTableMetadata as _, TableError, WriteTransaction};
 
+use super::commit::page_filling;
 use super::fault;
 use super::maintain::Budget;
-use super::row_writer::RowWriter;
+use super::row_writer::{RowWriter, Stored};
 use super::tables::{ROWS, RowKey, UNCOMPRESSED, decode_row, is_compressed_row, row_key, row_start, row_stream};
 use crate::types::error::StorageError;
 
@@ -34,8 +35,23 @@ pub(super) fn first(transaction: &ReadTransaction) -> Result<Option<RowKey>, Sto
 /// Compresses rows from a key on, until the budget is spent. Returns the key to go on from, if any is left.
 pub(super) fn compress(
     rows: &mut RowWriter<'_>,
+    from: RowKey,
+    budget: &mut Budget,
+) -> Result<Option<RowKey>, StorageError> {
+    // Replaced in place, each row would keep a page to itself.
+    let mut compressed = Vec::new();
+    let next = take_compressed(rows, from, budget, &mut compressed)?;
+    // A row gets a page of its own right before a large one. The last row goes first, so that the others join its page.
+    rows.insert_stored(compressed.pop().iter().chain(page_filling(compressed.iter())))?;
+    Ok(next)
+}
+
+/// Removes the rows that compress, and adds their parts to `compressed`.
+fn take_compressed(
+    rows: &mut RowWriter<'_>,
     mut from: RowKey,
     budget: &mut Budget,
+    compressed: &mut Vec<Stored>,
 ) -> Result<Option<RowKey>, StorageError> {
     while !budget.is_spent() {
         let keys = (Bound::Included(&from), Bound::Unbounded);
@@ -50,15 +66,13 @@ pub(super) fn compress(
         let row = row.flatten().map(|row| row.to_row());
         drop((entry_key, value));
         let id = row_stream(&key);
-        // The first part replaces the row, whose key it has.
-        let stored_bytes = match row.and_then(|row| rows.compress(id, &row.as_ref())) {
-            Some(parts) => rows.insert_stored(&parts)?,
-            None => bytes as u64,
-        };
-        budget.count(
-            1 + bytes / BYTES_PER_REMOVAL,
-            (bytes as u64).saturating_sub(stored_bytes),
-        );
+        let mut stored_bytes = bytes;
+        if let Some(parts) = row.and_then(|row| rows.compress(id, &row.as_ref())) {
+            rows.table.remove(&key).map_err(fault)?;
+            stored_bytes = parts.iter().map(|(_, value)| value.len()).sum();
+            compressed.extend(parts);
+        }
+        budget.count(1 + bytes / BYTES_PER_REMOVAL, bytes.saturating_sub(stored_bytes) as u64);
         // A damaged key can be out of order, and must not move the search back.
         let last = key.max(from);
         from = row_key(row_stream(&last), row_start(&last).saturating_add(1));
