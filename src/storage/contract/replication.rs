@@ -9,7 +9,6 @@ use bytes::Bytes;
 use weir_protocol::{Described, HeadError, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName};
 
 use super::{Export, Storage};
-use crate::features::tier::{BoundaryQuery, LocalBoundary};
 use crate::types::command::Command;
 use crate::types::damage::RowRange;
 use crate::types::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
@@ -19,7 +18,7 @@ use crate::types::moment::Moment;
 use crate::types::reference::{Fetched, Inherited, Reference, ReferenceCursor, ReferencePage, RemoteRange};
 use crate::types::slots::SlotSet;
 use crate::types::split::{Ownership, Size};
-use crate::types::tier::Blocks;
+use crate::types::tier::{Blocks, BoundaryQuery, LocalBoundary};
 use crate::types::tracker::ChangeTracker;
 use crate::types::view::View;
 

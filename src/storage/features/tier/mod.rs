@@ -45,7 +45,7 @@ mod salvage;
 pub(crate) mod scan;
 pub(crate) mod split;
 
-pub use self::boundary::{BoundaryQuery, LocalBoundary, local_boundary};
+pub use self::boundary::local_boundary;
 pub use self::bucket::{BucketState, UPLOAD_BITS, bucket_state};
 pub(crate) use self::bucket::{update, upgrade};
 pub use self::collect::{dead_objects, has_dead_ranges};
@@ -70,7 +70,8 @@ use crate::types::entry;
 use crate::types::error::StorageError;
 use crate::types::moment::Moment;
 pub use crate::types::tier::{
-    Block, Blocks, Command, Extent, Missing, Object, ObjectId, Part, Publish, Recall, TIERED, Update,
+    Block, Blocks, BoundaryQuery, Command, Extent, LocalBoundary, Missing, Object, ObjectId, Part, Publish, Recall,
+    TIERED, Update,
 };
 
 /// One command's access to the index.
