@@ -146,7 +146,7 @@ impl ItemHeaders {
     pub(crate) fn to_map(&self) -> HeaderMap {
         let mut map = HeaderMap::new();
         for name in self.names() {
-            if let Some(Ok(value)) = self.get(name).map(HeaderValue::from_str) {
+            if let Some(Ok(value)) = self.get(name).map(|text| HeaderValue::from_bytes(text.as_bytes())) {
                 map.insert(name, value);
             }
         }
