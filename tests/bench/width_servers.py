@@ -86,7 +86,7 @@ class Weir(WeirServe):
         self.processes, self.nodes = [], []
 
     def restart(self) -> Self:
-        """Afterwards, reads come from the stores. A new node also compresses all that it stores only from then on."""
+        """Afterwards, reads come from the stores."""
         self.stop()
         self.kill()
         self.start()
